@@ -449,8 +449,9 @@ impl Group {
                 ..StrongStatus::default()
             });
         };
-        let look = |db: &mut crate::db::Db| (db.keys.len(), db.has_leader());
-        let (keys, has_leader) = self.handle.of(Class::Admin).run(look).await.unwrap_or_default();
+        // Raft's metrics count an entry only after its clients have their answers.
+        let look = |db: &mut crate::db::Db| (db.keys.len(), db.has_leader(), db.applied_index());
+        let (keys, has_leader, applied) = self.handle.of(Class::Admin).run(look).await.unwrap_or_default();
         let (group, role, problem) = (format!("{group:016x}"), "joining".into(), lock(&self.problem).clone());
         let status = StrongStatus { group, role, keys, problem, ..StrongStatus::default() };
         let Some(metrics) = self.raft.borrow().as_ref().map(metrics) else { return Some(status) };
@@ -475,7 +476,7 @@ impl Group {
             leader: metrics.current_leader.filter(|_| has_leader).and_then(address),
             voters: sorted(&mut voters.iter().copied()),
             learners: sorted(&mut all.nodes().map(|(id, _)| *id).filter(|id| !voters.contains(id))),
-            applied: metrics.last_applied.map_or(0, |id| id.index),
+            applied,
             log_entries: metrics.last_log_index.unwrap_or(0).saturating_sub(purged),
             ..status
         })

@@ -106,6 +106,11 @@ impl Db {
         self.strong().is_some_and(|strong| strong.has_leader(self.cluster.uptime()))
     }
 
+    /// Returns the index of the last entry of the log that was applied.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.strong().map_or(0, |strong| strong.next_index.saturating_sub(1))
+    }
+
     /// Returns true while there is no group, and so no periodic work.
     pub(crate) fn is_dormant(&self) -> bool {
         self.strong().is_some_and(|strong| strong.refusal.is_some())
