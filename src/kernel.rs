@@ -92,6 +92,7 @@ pub use crate::sorted_map::{Entries, SortedMap};
 // These are parts of the kernel, which only `record!`, the codec and tests name.
 #[doc(hidden)]
 pub use {
+    boxed::BoxedChange,
     change::{Change, DotMapChange, DotsChange, Event, Step},
     context::{Applying, Between, Earlier, Merging, Selection, Translation},
     edit::Author,

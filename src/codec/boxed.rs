@@ -7,7 +7,7 @@ use super::range::{self, Changing, Copying, Range};
 use super::rows::{self, RowReader, RowWriter};
 use super::{Columns, DecodeError, FactList, FactReader, FactWriter, Input, Output, Shape, few};
 use crate::causality::Dot;
-use crate::kernel::Boxed;
+use crate::kernel::{Boxed, BoxedChange, Change};
 
 impl<S: Columns> Columns for Boxed<S> {
     fn has_ranges(depth: u32) -> bool {
@@ -31,7 +31,9 @@ impl<S: Columns> Columns for Boxed<S> {
     }
 
     fn find_places(change: &Self::Change, found: &mut Places) {
-        S::find_places(change, found);
+        if let Some(change) = change.get() {
+            S::find_places(change, found);
+        }
     }
 
     fn settle_place(&mut self, visit: &mut Visit<'_>) {
@@ -71,7 +73,13 @@ impl<S: Columns> Columns for Boxed<S> {
     }
 
     fn write_changes(changes: &[&Self::Change], writer: &mut FactWriter<'_, '_>) {
-        S::write_changes(changes, writer);
+        if let [only] = changes
+            && let Some(change) = only.get()
+        {
+            return S::write_changes(&[change], writer);
+        }
+        let nothing = S::Change::default();
+        S::write_changes(&few(changes.iter().map(|change| change.get().unwrap_or(&nothing))), writer);
     }
 
     fn read_changes(
@@ -79,14 +87,23 @@ impl<S: Columns> Columns for Boxed<S> {
         reader: &mut FactReader<'_, '_>,
         take: &mut dyn FnMut(Self::Change),
     ) -> Result<(), DecodeError> {
-        S::read_changes(n, reader, take)
+        reader.input.room::<S::Change>(n)?;
+        let mut empty = 0;
+        S::read_changes(n, reader, &mut |change| {
+            empty += usize::from(change.is_empty());
+            take(BoxedChange::new(change));
+        })?;
+        reader.input.release::<S::Change>(empty);
+        Ok(())
     }
 
     fn write_event(change: &Self::Change, out: &mut Output<'_>) {
-        S::write_event(change, out);
+        if let Some(change) = change.get() {
+            S::write_event(change, out);
+        }
     }
 
     fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<Self::Change, DecodeError> {
-        S::read_event(dot, input)
+        S::read_event(dot, input).map(BoxedChange::new)
     }
 }

@@ -50,7 +50,7 @@ impl Columns for Document {
     fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<DocumentChange> {
         let mut change = DocumentChange::default();
         input.enter()?;
-        record::read_event(&[], &mut change, dot, input)?;
+        record::read_event(&[], &mut |read| change = read, dot, input)?;
         input.leave();
         Ok(change)
     }

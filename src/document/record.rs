@@ -214,11 +214,11 @@ pub fn write_event(unknown: &DocumentChange, out: &mut Output<'_>) {
     }
 }
 
-/// Reads the field of a single event. Returns its name if it is known; otherwise it reads the change
-/// into `unknown`.
+/// Reads the field of a single event. Returns its name if it is known; otherwise it passes the change
+/// to `unknown`.
 pub fn read_event(
     known: &[Declared],
-    unknown: &mut DocumentChange,
+    unknown: &mut dyn FnMut(DocumentChange),
     dot: Dot,
     input: &mut Input<'_>,
 ) -> Result<Option<&'static str>> {
@@ -229,6 +229,6 @@ pub fn read_event(
     let outer = enter_field(&field, input)?;
     let change = columns::read_event(dot, input)?;
     leave_field(&field, outer, input);
-    *unknown = DocumentChange::of_one(field, change);
+    unknown(DocumentChange::of_one(field, change));
     Ok(None)
 }

@@ -5,7 +5,7 @@ use core::fmt;
 use super::{Document, DocumentChange};
 use crate::codec::Columns;
 use crate::kernel::observe::Observe;
-use crate::kernel::{Applying, Boxed, Comparison, DotStore, Newtype};
+use crate::kernel::{Applying, Boxed, BoxedChange, Comparison, DotStore, Newtype};
 
 /// A [`record!`](crate::record) that old code, new code and a [`Document`] can merge together.
 ///
@@ -115,7 +115,7 @@ impl Observe for Unknown {
 
     fn diff(_: Comparison<'_, Self>) {}
 
-    fn apply_observed(&mut self, change: DocumentChange, applying: &mut Applying<'_>) {
+    fn apply_observed(&mut self, change: BoxedChange<DocumentChange>, applying: &mut Applying<'_>) {
         self.apply(change, applying);
     }
 }

@@ -376,7 +376,6 @@ impl<R: Rules, S: DotStore> DotStore for Arranged<R, S> {
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
-        // Records pass on the changes of all their fields.
         if !change.is_empty() {
             self.apply_with(change, applying, &mut None, DotMap::apply);
         }

@@ -1,9 +1,12 @@
 //! Parts of records that take a single pointer until they are used.
 
+mod change;
+
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use core::fmt;
 
+pub use self::change::BoxedChange;
 use super::{
     Applying, Capturing, Change, DotStore, Earlier, Edit, EditContext, Editable, Handle, Merging, Reverting,
     Selection, Settled, Settling, Translation,
@@ -47,8 +50,8 @@ use crate::causality::{Names, Version};
 ///
 /// # Cost
 ///
-/// 8 bytes while it is empty; then an allocation, and 8 bytes beside the content. Changes of a
-/// record have the size that they have without it.
+/// 8 bytes while it is empty; then an allocation, and 8 bytes beside the content. The same holds
+/// for its part of a delta.
 ///
 /// # Not for
 ///
@@ -70,14 +73,12 @@ impl<S: DotStore> Boxed<S> {
     /// Applies a change by calling `apply` with the content.
     pub(super) fn apply_by<R: Default>(
         &mut self,
-        change: S::Change,
+        change: BoxedChange<S::Change>,
         apply: impl FnOnce(&mut S, S::Change) -> R,
     ) -> R {
         // An empty change must not allocate a content.
-        if change.is_empty() {
-            return R::default();
-        }
-        let applied = apply(self.content.get_or_insert_default(), change);
+        let Some(change) = change.0.filter(|change| !change.is_empty()) else { return R::default() };
+        let applied = apply(self.content.get_or_insert_default(), *change);
         self.free();
         applied
     }
@@ -95,7 +96,7 @@ impl<S: DotStore> Edit<'_, Boxed<S>> {
     pub fn edit<R>(&mut self, write: impl FnOnce(&mut Handle<'_, S>) -> R) -> R {
         // A handle needs a content to write to. `free` drops it if nothing was written.
         let content = self.state.content.get_or_insert_default();
-        let value = write(&mut content.edit(self.change, self.cx));
+        let value = write(&mut content.edit(self.change.open(), self.cx));
         self.state.free();
         value
     }
@@ -135,8 +136,7 @@ impl<S: fmt::Debug + Default> fmt::Debug for Boxed<S> {
 }
 
 impl<S: DotStore> Editable for Boxed<S> {
-    // The change is that of the content, so a field can be boxed while old code is in use.
-    type Change = S::Change;
+    type Change = BoxedChange<S::Change>;
     type Edit<'a>
         = Edit<'a, Self>
     where
@@ -158,7 +158,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
 
     fn clear(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
         if let Some(content) = &mut self.content {
-            content.clear(change, cx);
+            content.clear(change.open(), cx);
             self.free();
         }
     }
@@ -177,7 +177,10 @@ impl<S: DotStore> DotStore for Boxed<S> {
             Cow::Owned(other) => other.content.map(|content| Cow::Owned(*content)),
         };
         let other = other.unwrap_or_else(|| Cow::Owned(S::default()));
-        self.content.get_or_insert_default().merge(other, merging, dead);
+        // Few merges find dead facts, so their change is boxed only afterwards.
+        let mut found = S::Change::default();
+        self.content.get_or_insert_default().merge(other, merging, &mut found);
+        dead.union(BoxedChange::new(found));
         self.free();
     }
 
@@ -190,7 +193,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
-        self.get().map(|content| content.export(names, wanted)).unwrap_or_default()
+        self.get().map(|content| BoxedChange::new(content.export(names, wanted))).unwrap_or_default()
     }
 
     fn prune(&mut self, gone: &Selection<'_>) {
@@ -207,20 +210,18 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn keeps_rule(change: &Self::Change, cx: &EditContext<'_>, settled: Settled) -> bool {
-        S::keeps_rule(change, cx, settled)
+        change.get().is_none_or(|change| S::keeps_rule(change, cx, settled))
     }
 
     fn undo(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
         if !change.is_empty() {
-            self.content.get_or_insert_default().undo(change, cx);
+            self.content.get_or_insert_default().undo(change.open(), cx);
             self.free();
         }
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
-        if change.is_empty() {
-            return Boxed::default();
-        }
+        let Some(change) = change.get().filter(|change| !change.is_empty()) else { return Boxed::default() };
         let content = match self.get() {
             Some(content) => content.before(change, earlier),
             // The change still has the facts that it has killed, and they are the earlier content.
@@ -232,10 +233,13 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn note_presence(&self, change: &mut Self::Change) {
-        self.content.iter().for_each(|content| content.note_presence(change));
+        if let (Some(content), Some(change)) = (&self.content, &mut change.0) {
+            content.note_presence(change);
+        }
     }
 
     fn tidy(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
+        let Some(change) = &mut change.0 else { return };
         match &mut self.content {
             Some(content) => content.tidy(change, cx),
             // It was cleared in the same transaction, but the change may contain empty places.
@@ -246,24 +250,24 @@ impl<S: DotStore> DotStore for Boxed<S> {
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
         match &self.content {
-            Some(content) => content.capture(change, inverse, capturing),
+            Some(content) => content.capture(change.open(), inverse.open(), capturing),
             None if change.is_empty() => {}
-            None => S::default().capture(change, inverse, capturing),
+            None => S::default().capture(change.open(), inverse.open(), capturing),
         }
     }
 
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
-        self.get()?.witness(names, own)
+        self.get()?.witness(names, own).map(BoxedChange::new)
     }
 
     fn expired(&self, names: &Names, before: u32) -> Self::Change {
-        self.get().map(|content| content.expired(names, before)).unwrap_or_default()
+        self.get().map(|content| BoxedChange::new(content.expired(names, before))).unwrap_or_default()
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
-        if !inverse.is_empty() {
+        if let Some(inverse) = inverse.0.filter(|inverse| !inverse.is_empty()) {
             // Without an inverse, a handle would allocate a content for nothing.
-            edit.edit(|content| S::revert(content, inverse, reverting));
+            edit.edit(|content| S::revert(content, *inverse, reverting));
         }
     }
 }

@@ -150,14 +150,6 @@ impl<'a, T: Newtype> Comparison<'a, T> {
     }
 }
 
-impl<'a, S: DotStore> Comparison<'a, Boxed<S>> {
-    /// Returns the readings of the contents; `nothing` is that of an empty one.
-    pub(crate) fn content(self, nothing: &'a S) -> Comparison<'a, S> {
-        let [before, after] = [self.before, self.after].map(|boxed| boxed.get().unwrap_or(nothing));
-        Comparison { before, after, change: self.change, names: self.names }
-    }
-}
-
 /// A value before and after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -334,8 +326,10 @@ impl<S: Observe> Observe for Boxed<S> {
     type Diff = S::Diff;
 
     fn diff(data: Comparison<'_, Self>) -> Self::Diff {
-        let nothing = S::default();
-        S::diff(data.content(&nothing))
+        let (nothing, no_change) = (S::default(), S::Change::default());
+        S::diff(
+            data.part(|boxed| boxed.get().unwrap_or(&nothing), |change| change.get().unwrap_or(&no_change)),
+        )
     }
 
     fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {

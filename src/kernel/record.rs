@@ -268,7 +268,7 @@ macro_rules! __record {
                 $({ $s $c $vis $field $store })*
                 {
                     [] [] [pub(self)] __unknown [$crate::document::Unknown]
-                    $crate::kernel::Editable<Change = $crate::document::DocumentChange>
+                    $crate::kernel::Editable<Change = $crate::kernel::BoxedChange<$crate::document::DocumentChange>>
                 }
             ]
         }

@@ -129,3 +129,13 @@ proptest! {
 fn an_empty_part_takes_a_pointer() {
     assert_eq!((size_of::<Poll>(), size_of::<Boxed<Poll>>()), (64, 8));
 }
+
+#[test]
+fn the_change_of_an_unused_part_takes_a_pointer_and_equals_an_empty_one() {
+    assert_eq!(size_of::<<Boxed<Poll> as kernel::Editable>::Change>(), size_of::<usize>());
+    let commit = Replica::<Thin>::new().edit(|card| {
+        card.title.set(1);
+        card.poll.edit(|_| ());
+    });
+    assert_eq!(Delta::decode(&commit.delta.encode()), Ok(commit.delta));
+}

@@ -21,7 +21,12 @@ macro_rules! __record_codec {
         ::core::option::Option::Some($crate::codec::record::read_field($fields, $input)?)
     };
     (@read_field [$hidden:ident] $fields:expr, $change:ident $dot:ident $input:ident) => {
-        $crate::document::record::read_event($fields, &mut $change.$hidden, $dot, $input)?
+        $crate::document::record::read_event(
+            $fields,
+            &mut |unknown| $change.$hidden = $crate::kernel::BoxedChange::new(unknown),
+            $dot,
+            $input,
+        )?
     };
 
     (@columns [$($hidden:ident)?] [$({ $field:ident $c:tt })*]
@@ -90,7 +95,7 @@ macro_rules! __record_codec {
             fn write_changes(records: &[&Self::Change], writer: &mut $crate::codec::FactWriter<'_, '_>) {
                 $crate::__record_codec!(
                     @write [$($hidden)?] records change_fields(), writer
-                    |change| ::core::option::Option::Some(&change.__unknown)
+                    |change| change.__unknown.get()
                 );
             }
 
@@ -100,7 +105,8 @@ macro_rules! __record_codec {
                 take: &mut dyn ::core::ops::FnMut(Self::Change),
             ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
                 $crate::__record_codec!(
-                    @read [$($hidden)?] n change_fields(), reader take |change, fields| change.__unknown = fields
+                    @read [$($hidden)?] n change_fields(), reader take
+                    |change, fields| change.__unknown = $crate::kernel::BoxedChange::new(fields)
                 )
             }
 
@@ -118,7 +124,9 @@ macro_rules! __record_codec {
                         <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::write_event(&change.$field, out);
                     }
                 )*
-                $($crate::document::record::write_event(&change.$hidden, out);)?
+                $(if let ::core::option::Option::Some(unknown) = change.$hidden.get() {
+                    $crate::document::record::write_event(unknown, out);
+                })?
                 out.leave();
             }
 

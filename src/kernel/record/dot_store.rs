@@ -246,7 +246,9 @@ macro_rules! __record_store {
 
                 fn apply(&mut self, change: Self::Change, applying: &mut $crate::kernel::Applying<'_>) {
                     let fields = self.__fields_mut();
-                    $($crate::kernel::DotStore::apply(fields.$field, change.$field, applying);)*
+                    $(if !$crate::kernel::Change::is_empty(&change.$field) {
+                        $crate::kernel::DotStore::apply(fields.$field, change.$field, applying);
+                    })*
                 }
 
                 fn merge(
