@@ -9,6 +9,9 @@
 //! It differs from `BTreeMap` in three ways. The counts find an entry by its index. A node allocates
 //! as it fills, so a small map is small. Keys that arrive in order leave the nodes nearly full.
 //!
+//! Each branch remembers the child of the last write, and a search tries that first (the path hints of
+//! Baker's `tidwall/btree`). So a hot key, an end of a queue, and keys in order take two comparisons in a branch.
+//!
 //! A search compares keys and changes nothing. All changes then follow its [`Path`], and only move
 //! entries. So a key that panics when it is compared or dropped leaves the tree intact.
 
@@ -154,6 +157,9 @@ impl<K: Ord, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let mut node = &self.root;
+        while let Some((_, child)) = node.hinted(|other| other.borrow().cmp(key)) {
+            node = child;
+        }
         loop {
             let entries = node.entries();
             match search(entries, |other| other.borrow().cmp(key)) {

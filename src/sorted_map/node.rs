@@ -1,4 +1,4 @@
-//! The nodes of the tree. Only [`search`] and [`Node::find`] compare keys.
+//! The nodes of the tree. Only [`search`], [`Node::hinted`] and [`Node::find`] compare keys.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -21,6 +21,8 @@ pub(super) struct Branch<K, V> {
     pub(super) entries: Vec<(K, V)>,
     /// One more than entries.
     pub(super) children: Vec<Node<K, V>>,
+    /// The child of the last write. It may be out of date, or out of range.
+    hint: usize,
 }
 
 /// The position of an entry, or of a gap in a leaf.
@@ -135,7 +137,7 @@ impl<K, V> Node<K, V> {
         // evenly. So each is more than half full, and all have the same depth.
         let count = (len + 1).div_ceil((Self::MAX + 1).pow(len.ilog(Self::MAX + 1)));
         let mut branch =
-            Branch { entries: Vec::with_capacity(count - 1), children: Vec::with_capacity(count) };
+            Branch { entries: Vec::with_capacity(count - 1), children: Vec::with_capacity(count), hint: 0 };
         for child in 0..count {
             branch.entries.extend(source.take(usize::from(child > 0)));
             let gaps = (len + 1) / count + usize::from(child < (len + 1) % count);
@@ -180,10 +182,25 @@ impl<K, V> Node<K, V> {
         }
     }
 
+    /// Returns the child of the last write and its index, if the key of `order` belongs there.
+    #[inline]
+    pub(super) fn hinted(&self, mut order: impl FnMut(&K) -> Ordering) -> Option<(usize, &Self)> {
+        let Node::Branch(_, branch) = self else { return None };
+        visited(1);
+        let (before, after) = branch.entries.split_at_checked(branch.hint)?;
+        let is_between = before.last().is_none_or(|(key, _)| order(key).is_lt())
+            && after.first().is_none_or(|(key, _)| order(key).is_gt());
+        is_between.then(|| (branch.hint, &branch.children[branch.hint]))
+    }
+
     /// Returns the path to the entry that `order` considers equal, or to the gap for it.
     #[inline]
     pub(super) fn find(&self, mut order: impl FnMut(&K) -> Ordering) -> Result<Path, Path> {
         let (mut node, mut path) = (self, Path::default());
+        while let Some((at, child)) = node.hinted(&mut order) {
+            path.push(at);
+            node = child;
+        }
         loop {
             match search(node.entries(), &mut order) {
                 Ok(at) => return Ok(Path { at, ..path }),
@@ -247,7 +264,7 @@ impl<K, V> Node<K, V> {
             match node {
                 Node::Leaf(entries) => return &mut entries[path.at..],
                 Node::Branch(_, branch) => match path.pop() {
-                    Some(child) => node = &mut branch.children[child],
+                    Some(child) => node = branch.enter(child),
                     None => return &mut branch.entries[path.at..=path.at],
                 },
             }
@@ -286,7 +303,7 @@ impl<K, V> Node<K, V> {
                 Node::Leaf(entries) => return &mut insert(entries, path.at, entry).1,
                 Node::Branch(len, branch) => {
                     *len += 1;
-                    node = &mut branch.children[path.pop().unwrap_or_default()];
+                    node = branch.enter(path.pop().unwrap_or_default());
                 }
             }
         }
@@ -308,7 +325,7 @@ impl<K, V> Node<K, V> {
         };
         if self.is_full() {
             let (len, children) = (self.len(), Vec::from([mem::take(self)]));
-            *self = Node::Branch(len, Box::new(Branch { entries: Vec::new(), children }));
+            *self = Node::Branch(len, Box::new(Branch { entries: Vec::new(), children, hint: 0 }));
         }
         let (mut node, mut path) = (self, Path::default());
         while let Node::Branch(len, branch) = node {
@@ -352,7 +369,7 @@ impl<K, V> Node<K, V> {
             }
         };
         let (child, entry) = if let Some(child) = path.pop() {
-            (child, branch.children[child].remove_below(path))
+            (child, branch.enter(child).remove_below(path))
         } else {
             // The previous entry, which is in a leaf, takes the place.
             let before = &mut branch.children[at];
@@ -367,6 +384,13 @@ impl<K, V> Node<K, V> {
 }
 
 impl<K, V> Branch<K, V> {
+    /// Returns a child, to write to it.
+    #[inline]
+    fn enter(&mut self, child: usize) -> &mut Node<K, V> {
+        self.hint = child;
+        &mut self.children[child]
+    }
+
     /// Returns the child for an index, and the index in it. The length of the child stands for the
     /// entry after it, or for its last gap. `len` is the count of this branch.
     #[inline]
@@ -401,7 +425,7 @@ impl<K, V> Branch<K, V> {
                 let children = split_off(&mut left.children, at + 1);
                 let moved = entries.len() + children.iter().map(Node::len).sum::<usize>();
                 *len -= moved + 1;
-                (&mut left.entries, Node::Branch(moved, Box::new(Branch { entries, children })))
+                (&mut left.entries, Node::Branch(moved, Box::new(Branch { entries, children, hint: 0 })))
             }
         };
         let middle = entries.remove(at);

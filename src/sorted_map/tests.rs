@@ -48,6 +48,23 @@ fn keys_that_arrive_in_order_fill_the_nodes() {
     }
 }
 
+#[test]
+fn a_search_near_the_last_write_takes_two_comparisons_in_each_branch() {
+    let mut map = SortedMap::from_sorted((0..30_000).map(|key| (key, ())).collect());
+    let comparisons = |map: &SortedMap<i32, ()>| {
+        let mut count = 0;
+        map.partition_point(|key| {
+            count += 1;
+            *key < 29_000
+        });
+        count
+    };
+    let before = comparisons(&map);
+    map.insert(29_000, ());
+    // There are two branches on the way, and a leaf takes up to 11.
+    assert!(comparisons(&map) <= 2 * 2 + 11 && comparisons(&map) < before);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 32, ..crate::proptest_config() })]
 
