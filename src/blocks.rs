@@ -357,6 +357,33 @@ impl<T> Blocks<T> {
         }
     }
 
+    /// Removes and returns `n` elements from a place on. Another one must follow them.
+    pub(crate) fn remove_run(&mut self, mut place: Place, n: usize) -> Vec<T> {
+        let mut run = Vec::with_capacity(n);
+        let Inner::Other(Pointer(Some(many))) = &mut self.0 else { return run };
+        while run.len() < n {
+            // Few elements follow each part of the run, so few are moved.
+            let (block, at) = many.make_room(place);
+            let elements = &mut many.blocks[block];
+            run.extend(elements.drain(at..elements.len().min(at + n - run.len())));
+            elements.shrink_to(2 * elements.len());
+            place = if elements.is_empty() {
+                many.blocks.remove(block);
+                (block, 0)
+            } else {
+                (block + 1, 0)
+            };
+        }
+        many.len -= n;
+        if let Some(sum) = &mut many.sum {
+            sum.total -= run.iter().map(sum.amount).sum::<i128>();
+        }
+        if many.len == 1 {
+            *self = core::mem::take(self).into_few().into();
+        }
+        run
+    }
+
     /// Removes and returns the elements that `is_out` accepts. `O(n)`.
     #[inline]
     pub(crate) fn take_out(&mut self, mut is_out: impl FnMut(&T) -> bool) -> Few<T> {
@@ -479,6 +506,22 @@ mod tests {
 
     proptest! {
         #![proptest_config(crate::proptest_config())]
+
+        #[test]
+        fn a_run_is_removed_across_blocks(len in 2..9_000_u16, runs in any::<[(u16, u16); 4]>()) {
+            let (mut blocks, mut all) = (Blocks::default(), Vec::from_iter(0..len));
+            (0..len).for_each(|n| blocks.insert(blocks.find(|other: &u16| other.cmp(&n)).unwrap_err(), n));
+            blocks.keep_sum(|n| (*n).into());
+            for (at, n) in runs.into_iter().chain([(0, u16::MAX)]) {
+                let at = usize::from(at) % all.len();
+                let n = usize::from(n / 7).min(all.len() - at - 1);
+                let place = blocks.find(|other| other.cmp(&all[at])).unwrap();
+                prop_assert!(blocks.remove_run(place, n).into_iter().eq(all.drain(at..at + n)));
+                assert_invariants(&blocks);
+                prop_assert!(blocks.iter().eq(&all));
+                prop_assert_eq!(blocks.sum(|n| (*n).into()), all.iter().map(|n| i128::from(*n)).sum());
+            }
+        }
 
         /// Built at once, and then changed one by one.
         #[test]

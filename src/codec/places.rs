@@ -6,6 +6,8 @@
 //!
 //! A `Place` leads to the outermost type that settles its own facts. It is never stored or sent.
 
+use alloc::vec::Vec;
+
 use smallvec::SmallVec;
 
 use super::range::{Copying, Path, Range};
@@ -46,16 +48,13 @@ impl Visit<'_> {
     }
 }
 
-/// Calls `find`, and puts a step before the places that it adds. Most changes have none, and write no step.
+/// Puts a step before some places. Most changes have none, and write no step.
 #[inline]
-fn find_after(found: &mut Places, step: impl FnOnce(&mut Output<'_>), find: impl FnOnce(&mut Places)) {
-    let known = found.len();
-    find(found);
-    if found.len() > known {
-        let mut out = Output::default();
+fn prepend(places: &mut [Place], step: impl FnOnce(&mut Output<'_>)) {
+    if !places.is_empty() {
+        let mut out = Output::after(Vec::with_capacity(32));
         step(&mut out);
-        let step = out.finish();
-        found[known..].iter_mut().for_each(|place| place.insert_from_slice(0, &step));
+        places.iter_mut().for_each(|place| place.insert_from_slice(0, &out.bytes));
     }
 }
 
@@ -63,7 +62,13 @@ fn find_after(found: &mut Places, step: impl FnOnce(&mut Output<'_>), find: impl
 #[inline]
 pub fn find_in_field<S: Columns>(number: usize, change: &S::Change, found: &mut Places) {
     if !change.is_empty() {
-        find_after(found, |out| out.count(number), |found| S::find_places(change, found));
+        let known = found.len();
+        S::find_places(change, found);
+        match u8::try_from(number) {
+            // A small number is encoded as itself, which needs no buffer.
+            Ok(byte @ ..0x80) => found[known..].iter_mut().for_each(|place| place.insert(0, byte)),
+            _ => prepend(&mut found[known..], |out| out.count(number)),
+        }
     }
 }
 
@@ -71,8 +76,10 @@ pub(super) fn find_in_map<K: Element + Ord + Clone, S: Columns>(
     change: &DotMapChange<K, S::Change>,
     found: &mut Places,
 ) {
-    for (key, change) in change.keys.iter() {
-        find_after(found, |out| key.write(out), |found| S::find_places(change, found));
+    for (key, change) in change.keys.unordered() {
+        let known = found.len();
+        S::find_places(change, found);
+        prepend(&mut found[known..], |out| key.write(out));
     }
 }
 
@@ -89,8 +96,9 @@ pub(super) fn find_in_newtype<T: Newtype<Inner: Columns>>(
 /// Settles a place in the child of a key.
 pub(crate) fn settle_child<K: Ord, S: Columns>(map: &mut DotMap<K, S>, key: &K, visit: &mut Visit<'_>) {
     if let Some(mut entry) = map.children.occupied(key) {
-        entry.get_mut().settle_place(visit);
-        if entry.get_mut().is_empty() {
+        let child = entry.get_mut();
+        child.settle_place(visit);
+        if child.is_empty() {
             entry.remove();
         }
     }

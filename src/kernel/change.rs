@@ -399,12 +399,18 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
 
     fn depth(&self) -> u32 {
         // Changes without records are not walked.
-        if C::IS_FLAT { 0 } else { self.keys.iter().map(|(_, change)| change.depth()).max().unwrap_or(0) }
+        if C::IS_FLAT {
+            0
+        } else {
+            self.keys.unordered().iter().fold(0, |max, (_, change)| change.depth().max(max))
+        }
     }
 
     fn is_solid(&self) -> bool {
         // Loose keys must still be sorted by `tidy`, which skips solid changes.
-        !self.is_empty() && self.keys.is_sorted() && self.keys.iter().all(|(_, change)| change.is_solid())
+        !self.is_empty()
+            && self.keys.is_sorted()
+            && self.keys.unordered().iter().all(|(_, change)| change.is_solid())
     }
 
     fn select(&self, wanted: &Version) -> Self {

@@ -98,22 +98,25 @@ impl<V> Dots<V> {
             from.map_or(Ok((0, 0)), |from| self.facts.find(|(tag, _)| names.dot(*tag).cmp(&from)));
         // The first fact may be combined with the sum of the earlier parts.
         let facts = self.facts.iter_from(self.facts.before(place).unwrap_or(place));
-        let (mut sums, mut gone) = (Vec::<(Tag, V, bool)>::new(), Vec::new());
+        // Each sum has its first and its last fact, and the number of facts before that one.
+        let mut sums = Vec::<([Tag; 2], V, usize)>::new();
         for (tag, value) in facts.take_while(|(tag, _)| to.is_none_or(|to| names.dot(*tag) < to)) {
             if settling.is_new(*tag)
-                && let Some((last, sum, is_changed)) = sums.last_mut()
+                && let Some(([_, last], sum, count)) = sums.last_mut()
                 && last.slot() == tag.slot()
                 && let Some(both) = combine(sum, value)
             {
-                gone.push(*last);
-                (*last, *sum, *is_changed) = (*tag, both, true);
+                (*last, *sum, *count) = (*tag, both, *count + 1);
             } else {
-                sums.push((*tag, value.clone(), false));
+                sums.push(([*tag; 2], value.clone(), 0));
             }
         }
-        gone.into_iter().rev().for_each(|tag| drop(self.remove(names, tag)));
-        for (tag, sum, _) in sums.into_iter().filter(|(.., is_changed)| *is_changed) {
-            self.find(names, tag).into_iter().for_each(|place| self.facts.replace(place, (tag, sum.clone())));
+        for ([first, last], sum, count) in sums.into_iter().filter(|(.., count)| *count > 0) {
+            // Dropping a value may panic, so these are dropped last.
+            let _combined = self.find(names, first).map(|place| self.facts.remove_run(place, count));
+            if let Ok(place) = self.find(names, last) {
+                self.facts.replace(place, (last, sum));
+            }
         }
     }
 

@@ -48,8 +48,7 @@ impl<K, V> SmallMap<K, V> {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
-        pairs.is_empty()
+        self.unordered().is_empty()
     }
 
     pub(crate) fn is_sorted(&self) -> bool {
@@ -58,6 +57,13 @@ impl<K, V> SmallMap<K, V> {
 
     pub(crate) fn is_indexed(&self) -> bool {
         matches!(self, SmallMap::Indexed(..))
+    }
+
+    /// Returns the entries in any order, which is faster.
+    #[inline]
+    pub(crate) fn unordered(&self) -> &[(K, V)] {
+        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
+        pairs
     }
 
     /// Calls a function with each value, in any order.

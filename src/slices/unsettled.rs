@@ -1,9 +1,10 @@
 //! An index of the [places](crate::codec::places) with unsettled facts, so that settling need not
 //! visit the others.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::btree_set::{BTreeSet, IntoIter};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::iter::Peekable;
 
 use crate::causality::Version;
 use crate::codec::places::{Place, Places, Visit, settle_child};
@@ -13,6 +14,7 @@ use crate::kernel::{Causal, Change, Delta, DotMap};
 
 /// Keys of the root, each with a place below it.
 type Index<K> = BTreeSet<(K, Place)>;
+type Unvisited<K> = Peekable<IntoIter<(K, Place)>>;
 
 /// The maximum number of places that leave the index with their key. Further ones wait for a settlement.
 const MAX_DROPPED_PLACES: usize = 1_024;
@@ -31,7 +33,7 @@ pub(crate) struct Unsettled<K> {
     /// The events whose places were noted. Those of a joined or recovered state are not.
     events: Version,
     /// The former horizon of a running settlement, and the places that it has not visited.
-    due: Option<(Arc<Version>, Index<K>)>,
+    due: Option<(Arc<Version>, Unvisited<K>)>,
     /// The position within the first of those, if it takes several steps.
     cursor: Path,
     /// The budget that new places have added, and that the running settlement has not used.
@@ -56,13 +58,17 @@ impl<K: Ord + Clone> Unsettled<K> {
 
     /// Notes the places of a delta. The state has all earlier deltas, and may have this one.
     pub(crate) fn add<S: Columns>(&mut self, state: &DotMap<K, S>, delta: &Delta<DotMap<K, S>>) {
-        self.drop_removed(state);
+        if !self.shrunk.is_empty() {
+            self.drop_removed(state);
+        }
         self.events.union(delta.events());
         for (key, change) in delta.change.iter() {
             let mut found = Places::new();
             S::find_places(change, &mut found);
             self.credit = self.credit.saturating_add(found.len() * CREDIT);
-            self.places.extend(found.into_iter().map(|place| (key.clone(), place)));
+            while let Some(place) = found.pop() {
+                self.places.insert((key.clone(), place));
+            }
             if !self.places.is_empty() {
                 let mut adds = false;
                 change.visit(&mut |step| adds |= step.adds);
@@ -88,7 +94,7 @@ impl<K: Ord + Clone> Unsettled<K> {
         self.events = self.events.intersection(state.version());
         let is_complete = self.events.covers(&state.horizon().difference(before));
         if is_complete && !self.places.is_empty() {
-            self.due = Some((Arc::clone(before), core::mem::take(&mut self.places)));
+            self.due = Some((Arc::clone(before), core::mem::take(&mut self.places).into_iter().peekable()));
             self.credit = 0;
         }
         is_complete
@@ -103,9 +109,9 @@ impl<K: Ord + Clone> Unsettled<K> {
         let credit = self.credit.min(budget.saturating_mul(MAX_STEP - 1));
         self.credit -= credit;
         while cost < budget.saturating_add(credit)
-            && let Some((key, place)) = due.pop_first()
+            && let Some((key, place)) = due.peek()
         {
-            let way = Input::of(&place, &limits);
+            let way = Input::of(place, &limits);
             let mut visit = Visit {
                 place: way,
                 names,
@@ -117,17 +123,16 @@ impl<K: Ord + Clone> Unsettled<K> {
                 cost: SEARCH_COST,
                 has_unsettled: false,
             };
-            settle_child(store, &key, &mut visit);
+            settle_child(store, key, &mut visit);
             cost += visit.cost;
             self.cursor = visit.to;
-            if !self.cursor.is_empty() {
-                due.insert((key.clone(), place.clone()));
-            }
             if visit.has_unsettled {
-                self.places.insert((key, place));
+                self.places.insert((key.clone(), place.clone()));
             }
+            drop(visit.place);
+            due.next_if(|_| self.cursor.is_empty());
         }
-        self.due.take_if(|(_, due)| due.is_empty());
+        self.due.take_if(|(_, due)| due.len() == 0);
     }
 }
 
