@@ -93,6 +93,10 @@ fn place(at: usize) -> u32 {
 /// reader must know their number.
 pub(super) fn runs(numbers: impl ExactSizeIterator<Item = u64>, out: &mut Output<'_>) {
     let mut left = numbers.len();
+    // Most columns of a small delta have one number.
+    if left == 1 {
+        return numbers.for_each(|number| out.number(number));
+    }
     let mut numbers = numbers.peekable();
     while let Some(number) = numbers.next() {
         let mut again = 0;

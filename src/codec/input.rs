@@ -217,9 +217,10 @@ impl<'a> Input<'a> {
     /// [`DecodeError`] if there are too few bytes.
     #[inline]
     pub fn fill(&mut self, buffer: &mut [u8]) -> Result<(), DecodeError> {
-        buffer
-            .chunks_mut(CHUNK)
-            .try_for_each(|part| self.fetch(part.len()).map(|it| part.copy_from_slice(it)))
+        for part in buffer.chunks_mut(CHUNK) {
+            part.copy_from_slice(self.fetch(part.len())?);
+        }
+        Ok(())
     }
 
     /// Reads `n` bytes. Memory is allocated as they arrive, not as they are announced.
@@ -340,6 +341,7 @@ impl<'a> Input<'a> {
     /// # Errors
     ///
     /// [`DecodeError`] if there are more than [`Limits::elements`](super::Limits::elements).
+    #[inline]
     pub fn count(&mut self) -> Result<usize, DecodeError> {
         let count = self.number()?;
         self.allow(count)?;
@@ -347,6 +349,7 @@ impl<'a> Input<'a> {
     }
 
     /// Counts elements that follow.
+    #[inline]
     pub(super) fn allow(&mut self, elements: u64) -> Result<(), DecodeError> {
         self.elements_left =
             self.ok(self.elements_left.checked_sub(elements), DecodeErrorKind::Limit("elements"))?;
@@ -406,6 +409,7 @@ impl<'a> Input<'a> {
     /// # Errors
     ///
     /// [`DecodeError`] if there are too many levels.
+    #[inline]
     pub fn enter(&mut self) -> Result<(), DecodeError> {
         // Each level takes room on the stack of the reader, and may take a single byte.
         self.depth_left = self.ok(self.depth_left.checked_sub(1), DecodeErrorKind::Limit("levels"))?;

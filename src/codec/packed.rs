@@ -29,6 +29,12 @@ pub trait Pack: Columns {
     /// Returns true if this value should be packed. Each use of a packed value decodes all of it, so
     /// it should be small.
     fn is_worth_packing(&self) -> bool;
+
+    /// Returns a property of the value that [`Packed::is_flagged`] answers without unpacking it, such as
+    /// whether it belongs in an index.
+    fn is_flagged(&self) -> bool {
+        false
+    }
 }
 
 /// A value of a large map that is kept in one string of bytes while it is not in use.
@@ -116,12 +122,20 @@ impl<S: Pack> Packed<S> {
         matches!(&self.0, Form::Closed(_, content) if content.get().is_none())
     }
 
+    /// Returns [`Pack::is_flagged`] of the content. For a packed one that is `O(1)`.
+    pub fn is_flagged(&self) -> bool {
+        match &self.0 {
+            Form::Open(content) => content.is_flagged(),
+            Form::Closed(row, _) => rows::has(row, rows::FLAGGED),
+        }
+    }
+
     pub(crate) fn pack(&mut self) {
         match &mut self.0 {
             Form::Closed(_, content) => drop(content.take()),
             Form::Open(content) => {
                 if content.is_worth_packing() && !content.is_empty() && S::has_ranges(MAX_DEPTH) {
-                    self.0 = Form::Closed(rows::write(content), OnceLock::new());
+                    self.0 = Form::Closed(rows::write(content, content.is_flagged()), OnceLock::new());
                 }
             }
         }
@@ -148,7 +162,7 @@ impl<S: Pack> Packed<S> {
     }
 
     fn may_settle(&self) -> bool {
-        !matches!(&self.0, Form::Closed(row, _) if !rows::may_settle(row))
+        !matches!(&self.0, Form::Closed(row, _) if !rows::has(row, rows::MAY_SETTLE))
     }
 
     fn into_content(mut self) -> S {

@@ -68,6 +68,7 @@ pub(crate) fn is_dense(n: usize, mut users: impl Iterator) -> bool {
 }
 
 /// Writes the ascending indices of the records in a sparse column, or none for a dense one.
+#[inline]
 pub(crate) fn write_rows(n: usize, rows: &[usize], out: &mut Output<'_>) {
     if n > MAX_ALWAYS_DENSE {
         let mut next = 0;
@@ -77,8 +78,12 @@ pub(crate) fn write_rows(n: usize, rows: &[usize], out: &mut Output<'_>) {
 }
 
 /// Reads the indices of some of `n` records. A dense column has none.
+#[inline]
 pub(crate) fn read_rows(n: usize, input: &mut Input<'_>) -> Result<Few<usize>, DecodeError> {
-    let count = if n > MAX_ALWAYS_DENSE { input.count()? } else { 0 };
+    if n <= MAX_ALWAYS_DENSE {
+        return Ok(Few::new());
+    }
+    let count = input.count()?;
     input.check(!is_dense(n, 0..count), DecodeErrorKind::Number)?;
     let (mut rows, mut next) = (read_runs::<usize>(count, input)?, 0);
     for row in &mut rows {

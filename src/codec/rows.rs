@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Each map and each leaf begins with its length, and a tag is written as the difference to the previous
-//! one. The last byte is 1 if settling may change the store.
+//! one. The last byte has the bits [`MAY_SETTLE`] and [`FLAGGED`].
 //!
 //! Unlike the [columns](super::columns), a row has no names of fields or replicas, and is not
 //! validated. So it takes a few instructions for each byte.
@@ -14,10 +14,15 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::{Columns, DecodeError, DecodeErrorKind, Element, Input, Limits, Output, time};
-use crate::blocks::Few;
+use crate::blocks::{Blocks, Few};
 use crate::causality::Tag;
 use crate::kernel::{Boxed, DotMap, Dots, Newtype, Settled};
 use crate::sorted_map::SortedMap;
+
+/// Set if settling may change the store.
+pub(super) const MAY_SETTLE: u8 = 1;
+/// Set if the store [is flagged](super::Pack::is_flagged).
+pub(super) const FLAGGED: u8 = 2;
 
 /// The output for a row.
 #[derive(Debug)]
@@ -36,11 +41,11 @@ pub struct RowReader<'a> {
 }
 
 /// Returns the row of a store that [has ranges](Columns::has_ranges).
-pub(super) fn write<S: Columns>(store: &S) -> Box<[u8]> {
+pub(super) fn write<S: Columns>(store: &S, is_flagged: bool) -> Box<[u8]> {
     let out = Output { base: Some(time::ALONE), ..Output::after(Vec::with_capacity(256)) };
     let mut writer = RowWriter { out, last_tag: 0, facts: 0, may_settle: false };
     store.write_row(&mut writer);
-    writer.out.number(writer.may_settle);
+    writer.out.number(u8::from(writer.may_settle) * MAY_SETTLE + u8::from(is_flagged) * FLAGGED);
     // Allocators do not shrink a small block, so the bytes are copied.
     writer.out.finish()[..].into()
 }
@@ -52,8 +57,8 @@ pub(super) fn read<S: Columns>(row: &[u8]) -> Result<S, DecodeError> {
     S::read_row(&mut reader)
 }
 
-pub(super) fn may_settle(row: &[u8]) -> bool {
-    row.last() != Some(&0)
+pub(super) fn has(row: &[u8], bit: u8) -> bool {
+    row.last().is_some_and(|last| last & bit != 0)
 }
 
 pub(super) fn write_dots<V: Element>(dots: &Dots<V>, writer: &mut RowWriter) {
@@ -66,15 +71,29 @@ pub(super) fn write_dots<V: Element>(dots: &Dots<V>, writer: &mut RowWriter) {
     }
 }
 
+#[inline]
 pub(super) fn read_dots<V: Element>(reader: &mut RowReader<'_>) -> Result<Dots<V>, DecodeError> {
-    let len = reader.input.number()?;
-    let mut facts = Few::with_capacity(len);
+    let facts = match reader.input.number::<usize>()? {
+        0 => Blocks::default(),
+        1 => Blocks::one(read_fact(reader)?),
+        len => Few::from_vec(read_many(len, || read_fact(reader))?).into(),
+    };
+    Ok(Dots { facts })
+}
+
+fn read_fact<V: Element>(reader: &mut RowReader<'_>) -> Result<(Tag, V), DecodeError> {
+    reader.last_tag = reader.last_tag.wrapping_add_signed(reader.input.signed()?);
+    let tag = reader.input.ok(Tag::from_bits(reader.last_tag), DecodeErrorKind::Number)?;
+    Ok((tag, V::read(&mut reader.input)?))
+}
+
+/// Unlike `collect`, it leaves no spare room.
+fn read_many<T>(len: usize, mut read: impl FnMut() -> Result<T, DecodeError>) -> Result<Vec<T>, DecodeError> {
+    let mut all = Vec::with_capacity(len);
     for _ in 0..len {
-        reader.last_tag = reader.last_tag.wrapping_add_signed(reader.input.signed()?);
-        let tag = reader.input.ok(Tag::from_bits(reader.last_tag), DecodeErrorKind::Number)?;
-        facts.push((tag, V::read(&mut reader.input)?));
+        all.push(read()?);
     }
-    Ok(Dots { facts: facts.into() })
+    Ok(all)
 }
 
 pub(super) fn write_map<K: Element, S: Columns>(map: &DotMap<K, S>, writer: &mut RowWriter) {
@@ -85,14 +104,15 @@ pub(super) fn write_map<K: Element, S: Columns>(map: &DotMap<K, S>, writer: &mut
     }
 }
 
+#[inline]
 pub(super) fn read_map<K: Element, S: Columns>(
     reader: &mut RowReader<'_>,
 ) -> Result<DotMap<K, S>, DecodeError> {
     let len = reader.input.number()?;
-    let mut children = Vec::with_capacity(len);
-    for _ in 0..len {
-        children.push((K::read(&mut reader.input)?, S::read_row(reader)?));
+    if len == 0 {
+        return Ok(DotMap::default());
     }
+    let children = read_many(len, || Ok((K::read(&mut reader.input)?, S::read_row(reader)?)))?;
     Ok(DotMap { children: SortedMap::from_sorted(children) })
 }
 

@@ -17,6 +17,10 @@ impl Pack for Card {
     fn is_worth_packing(&self) -> bool {
         self.tags.len() < 3
     }
+
+    fn is_flagged(&self) -> bool {
+        self.tags.contains(&0)
+    }
 }
 
 impl Pack for Note {
@@ -86,6 +90,7 @@ proptest! {
                 prop_assert!(card.is_none_or(|card| card.is_packed() == card.peek().is_worth_packing()));
             }
             for who in 0..2 {
+                prop_assert!(packed[who].iter().all(|(_, card)| card.is_flagged() == card.peek().is_flagged()));
                 let bytes = plain[who].state().encode();
                 prop_assert_eq!(&packed[who].state().encode(), &bytes);
                 prop_assert_eq!(&Causal::<Packeds>::decode(&bytes).unwrap(), packed[who].state());

@@ -58,12 +58,12 @@ fn pack(order: &[u64], place: fn(u64) -> u64) {
     times(&keys, |key| {
         shelves.pack(&key);
         let shelf = shelves.get(&key).expect("a shelf");
-        assert!(shelf.is_packed() && shelf.clone() == *shelf);
+        assert!(shelf.is_packed() && !shelf.is_flagged() && shelf.clone() == *shelf);
         (format!("{shelf:?}"), shelf.peek().books.len(), shelf.get().books.len())
     });
 }
 
-const PACKED: &str = "Replica::pack, Packed::get peek is_packed clone eq fmt";
+const PACKED: &str = "Replica::pack, Packed::get peek is_packed is_flagged clone eq fmt";
 
 pub const ROWS: &[Row] = &[
     row(PACKED, "n small values", |order| pack(order, |n| n)),
