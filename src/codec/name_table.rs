@@ -24,8 +24,8 @@ use super::element::{read_text, write_text};
 use super::{DecodeError, DecodeErrorKind, Input, Limits, Output, Shape};
 use crate::causality::ReplicaId;
 
-/// The numbers of a name table that some bytes need, sorted.
-pub(crate) type Numbers = SmallVec<[u32; 4]>;
+/// The numbers of a name table that some bytes need, sorted. Those of a write to nested records fit inline.
+pub(crate) type Numbers = SmallVec<[u16; 8]>;
 
 /// The maximum numbers of numbered names, of fields among them, and of bytes in a field. They bound
 /// the memory that a peer can make a reader use.
@@ -162,25 +162,26 @@ impl NameTable {
     }
 
     /// Returns the meanings of these numbers, to read the bytes again that were written here.
-    pub(crate) fn directory(&self, numbers: &[u32]) -> Directory {
+    pub(crate) fn directory(&self, numbers: &[u16]) -> Directory {
         // A few names suffice to read one delta, and the table may have thousands.
         let mut directory = Directory { base: self.base, ..Directory::default() };
-        for number in numbers {
-            let Some(name) = self.name(*number).cloned() else { continue };
-            directory.insert(*number, name);
+        for number in numbers.iter().copied().map(u32::from) {
+            let Some(name) = self.name(number).cloned() else { continue };
+            directory.insert(number, name);
         }
         directory
     }
 
     /// Writes the meanings of these numbers, for [`Input::read_names`]. Numbers that were never
     /// given are left out.
-    pub(crate) fn write_names(&self, numbers: &[u32], out: &mut Output<'_>) {
-        let is_given = |number: &&u32| {
-            if **number == BASE { self.base.is_some() } else { self.name(**number).is_some() }
+    pub(crate) fn write_names(&self, numbers: &[impl Copy + Into<u32>], out: &mut Output<'_>) {
+        let numbers = numbers.iter().map(|number| (*number).into());
+        let is_given = |number: &u32| {
+            if *number == BASE { self.base.is_some() } else { self.name(*number).is_some() }
         };
-        out.count(numbers.iter().filter(is_given).count());
+        out.count(numbers.clone().filter(is_given).count());
         for number in numbers {
-            match self.name(*number) {
+            match self.name(number) {
                 Some(Name::Replica(id)) => {
                     out.number(number << 1);
                     out.put(&id.as_u128().to_be_bytes());
@@ -191,7 +192,7 @@ impl NameTable {
                     field.1.write(out);
                 }
                 None => {
-                    if let Some(base) = self.base.filter(|_| *number == BASE) {
+                    if let Some(base) = self.base.filter(|_| number == BASE) {
                         out.number(BASE);
                         out.number(base);
                     }
@@ -290,6 +291,7 @@ impl<'a> Output<'a> {
     }
 
     fn uses(&mut self, number: u32) {
+        let number = u16::try_from(number).expect("there are at most `MAX_NAMES`");
         // This skips repetitions in a row. `used` removes the others.
         if self.used.last() != Some(&number) {
             self.used.push(number);

@@ -90,7 +90,7 @@ pub(crate) struct Forger<T: Replicated> {
     config: Config,
     name_table: NameTable,
     /// The numbers that the link knows.
-    defined: BTreeSet<u32>,
+    defined: BTreeSet<u16>,
     directory: Directory,
     /// The link's messages.
     received: VecDeque<Message<T>>,

@@ -13,7 +13,7 @@ pub(super) struct Names {
     /// The numbers that the peer knows, as bits.
     defined: Vec<u64>,
     /// The peer knows all numbers below this one.
-    all_below: u32,
+    all_below: u16,
     /// The numbers that must be defined ahead of the present message.
     pending: Numbers,
     /// The names that the peer has defined.
@@ -28,7 +28,7 @@ impl Names {
 
     /// Records that the present message uses these numbers.
     #[inline]
-    pub(super) fn uses(&mut self, numbers: &[u32]) {
+    pub(super) fn uses(&mut self, numbers: &[u16]) {
         for number in numbers {
             if !self.is_defined(*number) {
                 self.define(*number);
@@ -55,7 +55,7 @@ impl Names {
 
     /// Returns true if the peer knows all these numbers, which are sorted.
     #[inline]
-    pub(super) fn are_defined(&self, numbers: &[u32]) -> bool {
+    pub(super) fn are_defined(&self, numbers: &[u16]) -> bool {
         // The name table gives numbers in the order of first use, so a link that has been open for
         // long has sent all names below the latest ones.
         numbers.last().is_none_or(|last| *last < self.all_below)
@@ -63,12 +63,12 @@ impl Names {
     }
 
     #[inline]
-    fn is_defined(&self, number: u32) -> bool {
+    fn is_defined(&self, number: u16) -> bool {
         let (word, bit) = place(number);
         self.defined.get(word).is_some_and(|defined| defined & bit != 0)
     }
 
-    fn define(&mut self, number: u32) {
+    fn define(&mut self, number: u16) {
         let (word, bit) = place(number);
         if self.defined.len() <= word {
             self.defined.resize(word + 1, 0);
@@ -82,8 +82,8 @@ impl Names {
 }
 
 /// Returns the word and the bit that stand for a number.
-fn place(number: u32) -> (usize, u64) {
-    (number as usize / 64, 1 << (number % 64))
+fn place(number: u16) -> (usize, u64) {
+    (usize::from(number) / 64, 1 << (number % 64))
 }
 
 #[cfg(test)]

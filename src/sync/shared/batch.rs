@@ -91,7 +91,7 @@ impl Batch {
         }
         self.count += entry.count();
         self.deltas += u64::from(!is_combined);
-        if self.names != entry.names {
+        if !entry.names.iter().all(|name| self.names.binary_search(name).is_ok()) {
             self.names.extend(entry.names.iter().copied());
             self.names.sort_unstable();
             self.names.dedup();

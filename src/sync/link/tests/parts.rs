@@ -44,7 +44,7 @@ fn the_name_of_a_number_is_sent_once() {
     drop(ids);
     let mut names = Names::default();
     assert_eq!(names.held(), 0);
-    let mut put = |numbers: &[u32]| {
+    let mut put = |numbers: &[u16]| {
         let mut message = alloc::vec![7];
         names.uses(numbers);
         names.put_ahead(&name_table, &mut message);
