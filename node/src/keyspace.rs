@@ -58,7 +58,7 @@ use crate::keyspace::entry::{
     expire, view,
 };
 use crate::keyspace::events::{Events, Stats};
-use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
+use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_in, deadline_of};
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::packing::Packing;
@@ -151,10 +151,10 @@ enum Write {
     Whole,
 }
 
-/// A write that was rolled back: its result, or the write itself.
-enum Unwritten<R, F> {
-    Empty(R),
-    Deferred(F),
+/// The reason why a write was rolled back.
+enum Unwritten {
+    Empty,
+    Deferred,
 }
 
 impl Keyspace {
@@ -493,6 +493,13 @@ impl Keyspace {
     }
 
     fn edit<R>(&mut self, key: &[u8], kind: Write, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        let (mut write, mut result) = (Some(write), None);
+        self.transact(key, kind, &mut |entry| result = write.take().map(|write| write(entry)));
+        result.expect("the write has run")
+    }
+
+    /// Calls `write` once. It is not generic, so the transaction is compiled once for all operations.
+    fn transact(&mut self, key: &[u8], kind: Write, write: &mut dyn FnMut(&mut Handle<'_, Entry>)) {
         self.finish_merging(key);
         if !self.hidden.is_empty() {
             self.reveal(key);
@@ -509,23 +516,23 @@ impl Keyspace {
             let is_invisible = is_hidden || is_expired || view(entry).kind().is_none();
             let is_new = kind == Write::Whole || is_invisible;
             if may_defer && is_invisible && view(entry).is_large() {
-                return Err(Unwritten::Deferred(write));
+                return Err(Unwritten::Deferred);
             }
             // Readers do not see what is left of the old value, so this write must not bring it
             // back.
             if is_new {
                 clear(entry);
             }
-            let value = write(entry);
+            write(entry);
             match view(entry).kind() {
                 // The write has created nothing. Clearing alone would be a purge without a round.
-                None if is_expired && !is_hidden => return Err(Unwritten::Empty(value)),
+                None if is_expired && !is_hidden => return Err(Unwritten::Empty),
                 Some(_) if is_new => begin(entry, now),
                 _ => {}
             }
             let began = view(entry).is_small_collection().then(|| view(entry).began());
             let ends_stream = was_stream && (is_new || view(entry).stream().is_none());
-            Ok((value, before, deadline_of(view(entry)), ends_stream, began))
+            Ok((before, deadline_of(view(entry)), ends_stream, began))
         });
         let events = written.as_ref().map_or(0, |commit| commit.events().dot_count() as usize);
         self.pace.written += events;
@@ -535,7 +542,7 @@ impl Keyspace {
             self.changes.end_absence(key);
         }
         match written.map(|commit| commit.value) {
-            Ok((value, before, after, ends_stream, began)) => {
+            Ok((before, after, ends_stream, began)) => {
                 began.into_iter().for_each(|began| self.pack_later(key, began));
                 if ends_stream {
                     self.signal_ready(key);
@@ -551,10 +558,9 @@ impl Keyspace {
                 if was_absent && self.has(key) {
                     self.notify(b'n', "new", key);
                 }
-                value
             }
-            Err(EditError::Failed(Unwritten::Empty(value))) => value,
-            Err(EditError::Failed(Unwritten::Deferred(write))) => self.defer(key, write),
+            Err(EditError::Failed(Unwritten::Empty)) => {}
+            Err(EditError::Failed(Unwritten::Deferred)) => self.defer(key, write),
             Err(_) => unreachable!("entries are flat, the time is in milliseconds, and there is no token"),
         }
     }
@@ -562,7 +568,9 @@ impl Keyspace {
     fn record_write(&mut self, key: &[u8]) {
         self.record_use(key);
         self.changes.add(key);
-        if let Some(flush) = self.flushes.get_mut(&Database::of(key)) {
+        if !self.flushes.is_empty()
+            && let Some(flush) = self.flushes.get_mut(&Database::of(key))
+        {
             flush.written.insert(key.into());
         }
     }
@@ -701,13 +709,11 @@ impl Keyspace {
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
         let deadline = self.find(shard, key).and_then(|entry| {
-            // A packed value stays so, which saves the search for packing it again.
-            let content = entry.peek();
             // The value may have shrunk.
-            if !entry.is_packed() && content.view().is_small_collection() {
-                self.pack_later(key, content.view().began());
+            if !entry.is_packed() && entry.get().view().is_small_collection() {
+                self.pack_later(key, entry.get().view().began());
             }
-            deadline_of(content.view())
+            deadline_in(entry)
         });
         self.indexes[shard].set(key, deadline)
     }

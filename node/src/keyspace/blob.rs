@@ -149,12 +149,15 @@ impl Ord for Blob {
         };
         // The bytes after a short text are 0. So a string sorts before its extensions, and only the
         // length separates `a` and `a\0`.
-        let start = |bytes: &[u8]| bytes.first_chunk().map_or(0, |start| u128::from_be_bytes(*start));
-        let end = |bytes: &[u8]| bytes.last_chunk().map_or(0, |end| u64::from_be_bytes(*end));
-        // The two numbers overlap, and cover all 22 bytes.
-        start(bytes)
-            .cmp(&start(other_bytes))
-            .then_with(|| (end(bytes), len).cmp(&(end(other_bytes), other_len)))
+        let word = |bytes: &[u8]| bytes.first_chunk().map_or(0, |word| u64::from_be_bytes(*word));
+        // The last two words overlap.
+        for at in [0, 8, 14] {
+            let (mine, theirs) = (word(&bytes[at..]), word(&other_bytes[at..]));
+            if mine != theirs {
+                return if mine < theirs { Ordering::Less } else { Ordering::Greater };
+            }
+        }
+        len.cmp(other_len)
     }
 }
 

@@ -80,9 +80,7 @@ record! {
         /// The members of a sorted set, with their scores.
         pub(crate) sorted: Boxed<Sorted>,
         pub(crate) large: Boxed<LargeText>,
-        /// Without the map, each write to any key would build and drop an empty change for each field
-        /// of `Rare`.
-        pub(crate) rare: Boxed<DotMap<(), Rare>>,
+        pub(crate) rare: Boxed<Rare>,
     }
 
     /// The parts that few entries have. A further one costs the other entries neither memory nor time.
@@ -212,7 +210,12 @@ impl StringValue {
 
 /// Returns the one of concurrent texts that readers see, with its time.
 fn winner(texts: &LwwRegister<StringValue>) -> Option<&(Ticks, StringValue)> {
-    texts.inner().values().max_by_key(|(time, text)| (!text.is_implicit(), *time))
+    let mut all = texts.inner().values();
+    if texts.inner().len() == 1 {
+        all.next()
+    } else {
+        all.max_by_key(|(time, text)| (!text.is_implicit(), *time))
+    }
 }
 
 impl Added {
@@ -364,7 +367,7 @@ impl<'a> View<'a> {
     }
 
     pub(crate) fn rare(self) -> Option<&'a Rare> {
-        self.more?.rare.get()?.get(&())
+        self.more?.rare.get()
     }
 
     fn large(self) -> Option<&'a LargeText> {
@@ -490,6 +493,17 @@ impl<'a> View<'a> {
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn expires_at(self) -> u64 {
         let text = self.written().map_or(NEVER, StringValue::expires_at);
+        // Each write asks several times, and most values have no expiry.
+        let may_expire = |extras: &Extras| {
+            let all = extras.expires_at.inner();
+            all.len() > 1 || all.values().next().is_some_and(|deadline| deadline.at != BIRTH)
+        };
+        if text == NEVER && !self.extras.is_some_and(may_expire) { NEVER } else { self.resolve_expiry(text) }
+    }
+
+    /// Returns the one that applies of the text's expiry and those beside it.
+    #[inline(never)]
+    fn resolve_expiry(self, text: u64) -> u64 {
         let (mut longest, mut birth) = (None, None);
         self.deadlines().for_each(|deadline| match deadline.at {
             BIRTH => birth = birth.max(Some(deadline.seen)),
@@ -562,19 +576,11 @@ impl<'a> View<'a> {
     }
 }
 
-/// Writes to the rare parts of an entry.
-pub(crate) fn edit_rare<R>(
-    more: &mut Handle<'_, Collections>,
-    write: impl FnOnce(&mut Handle<'_, Rare>) -> R,
-) -> R {
-    more.rare.edit(|only| write(&mut only.entry(())))
-}
-
 pub(crate) fn edit_stream<R>(
     more: &mut Handle<'_, Collections>,
     write: impl FnOnce(&mut Handle<'_, Stream>) -> R,
 ) -> R {
-    edit_rare(more, |rare| rare.stream.edit(write))
+    more.rare.edit(|rare| rare.stream.edit(write))
 }
 
 /// Removes everything.
@@ -636,7 +642,7 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
 pub(crate) fn raise_registers(entry: &mut Handle<'_, Entry>, new: &[Register]) {
     if let Some(&(time, _)) = entry.text.get().and_then(winner).filter(|_| !new.is_empty()) {
         entry.more.edit(|more| {
-            edit_rare(more, |rare| rare.registers.edit(|registers| Registers::raise(registers, time, new)))
+            more.rare.edit(|rare| rare.registers.edit(|registers| Registers::raise(registers, time, new)))
         });
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn is_enabled(&self, class: u8) -> bool {
-        self.classes.contains(&class)
+        !self.classes.is_empty() && self.classes.contains(&class)
     }
 }
 
@@ -63,6 +63,10 @@ impl Keyspace {
 
     pub(crate) fn set_notified_classes(&mut self, classes: Vec<u8>) {
         self.events.classes = classes;
+    }
+
+    pub(crate) fn has_notifications(&self) -> bool {
+        !self.events.pending.is_empty()
     }
 
     /// Takes the notifications since the last call.

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 
 use rejoin::Version;
+use rejoin::codec::Packed;
 use rejoin::kernel::SortedMap;
 
 use crate::keyspace::database::Database;
-use crate::keyspace::entry::{Blob, Keys, NEVER, View};
+use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
 /// The deadline under which entries without a value are indexed. They are invisible at any time.
 pub(crate) const TOMBSTONE: u64 = 0;
@@ -55,11 +56,15 @@ pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
     }
 }
 
+/// Does the same for an entry that may be packed, and leaves it so.
+pub(crate) fn deadline_in(entry: &Packed<Entry>) -> Option<u64> {
+    if entry.is_packed() && !entry.is_flagged() { None } else { deadline_of(entry.peek().view()) }
+}
+
 impl Index {
     /// Indexes all entries of a shard. `O(n)`.
     pub(crate) fn of(keys: &Keys, now: u64) -> Self {
-        let slots =
-            keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.peek().view())?, key.clone())));
+        let slots = keys.iter().filter_map(|(key, entry)| Some((deadline_in(entry)?, key.clone())));
         let mut index = Index { order: slots.map(|slot| (slot, ())).collect(), ..Index::default() };
         let until = |time| index.due(Bound::Unbounded, time);
         (index.deadlines, index.indexed, index.counted) = (

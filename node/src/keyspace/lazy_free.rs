@@ -27,7 +27,7 @@ use super::database::Database;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
     Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
-    edit_rare, edit_stream, view,
+    edit_stream, view,
 };
 use super::{Keyspace, Position};
 
@@ -176,7 +176,8 @@ impl Keyspace {
     /// Returns true if a removal of all keys is under way that has not reached this one, and
     /// nothing was written to the key since it began.
     pub(super) fn is_flushed(&self, key: &[u8]) -> bool {
-        self.flushes.get(&Database::of(key)).is_some_and(|flush| !flush.written.contains(key))
+        !self.flushes.is_empty()
+            && self.flushes.get(&Database::of(key)).is_some_and(|flush| !flush.written.contains(key))
     }
 
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
@@ -363,7 +364,7 @@ impl Keyspace {
                     more.hash.clear();
                     more.list.clear();
                     more.sorted.clear();
-                    edit_rare(more, |rare| rare.stream.clear());
+                    more.rare.edit(|rare| rare.stream.clear());
                 });
             });
             self.signal_ready(key);
@@ -424,13 +425,7 @@ impl Keyspace {
 
     /// Runs a write on an empty entry of another replica, for its result.
     #[cold]
-    pub(super) fn defer<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        let (mut write, mut result) = (Some(write), None);
-        self.try_out(key, &mut |entry| result = write.take().map(|write| write(entry)));
-        result.expect("the write has run")
-    }
-
-    fn try_out(&mut self, key: &[u8], write: &mut dyn FnMut(&mut Handle<'_, Entry>)) {
+    pub(super) fn defer(&mut self, key: &[u8], write: &mut dyn FnMut(&mut Handle<'_, Entry>)) {
         let mut scratch = Replica::<Keys>::new();
         scratch.edit_at(self.now, |keys| write(&mut keys.entry(key.into())));
         // Without a new value, removing an expired one would be a purge without a round.

@@ -115,9 +115,9 @@ impl Keyspace {
     /// Writes to the record. Each call causes an fsync, so periodic work first checks that it is needed.
     pub(crate) fn edit_members(&mut self, write: &dyn Fn(&mut Handle<'_, Members>)) {
         self.edit_cluster(MEMBERS, |entry| {
-            entry.more.edit(|more| {
-                more.rare.edit(|rare| rare.entry(()).members.edit(|only| write(&mut only.entry(()))))
-            })
+            entry
+                .more
+                .edit(|more| more.rare.edit(|rare| rare.members.edit(|only| write(&mut only.entry(())))))
         });
     }
 

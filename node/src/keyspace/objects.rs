@@ -34,7 +34,7 @@ pub(super) use self::changes::ChangedObjects;
 use self::manifest::{ChunkId, Manifest};
 use super::Keyspace;
 use super::database::Database;
-use super::entry::{Blob, Entry, Keys, edit_rare};
+use super::entry::{Blob, Entry, Keys};
 use super::sharding::Sharding;
 
 /// The beginning of all these keys: that of [`Database::OBJECTS`], and the hash tag.
@@ -252,7 +252,7 @@ impl Keyspace {
         self.changed_objects.add(&path.0);
         let write = |keys: &mut Handle<'_, Keys>| {
             let mut entry = keys.entry(path.0[..].into());
-            entry.more.edit(|more| edit_rare(more, |rare| rare.object.edit(write)));
+            entry.more.edit(|more| more.rare.edit(|rare| rare.object.edit(write)));
         };
         let now = self.now;
         self.writer_of(self.sharding.of_objects()).edit_at(now, |keys| match token {

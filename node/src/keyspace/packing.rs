@@ -15,6 +15,7 @@ use rejoin::kernel::{DotMap, Newtype};
 
 use super::Keyspace;
 use super::entry::{Added, Blob, Entry, Field};
+use super::expiry::deadline_of;
 
 /// The maximum bytes of the members of a packed value.
 const MAX_BYTES: usize = 512;
@@ -39,6 +40,11 @@ pub(super) struct Packing {
 }
 
 impl Pack for Entry {
+    /// Returns true if the entry belongs in the index of deadlines.
+    fn is_flagged(&self) -> bool {
+        deadline_of(self.view()).is_some()
+    }
+
     fn is_worth_packing(&self) -> bool {
         let view = self.view();
         if !view.is_small_collection() || view.kind().is_none() {

@@ -132,6 +132,12 @@ impl Keyspace {
         self.merging.iter().flat_map(|merging| &merging.busy).map(|shard| &self.all[*shard])
     }
 
+    /// Returns true if there are such shards. Each request asks several times, and usually there is none.
+    #[inline]
+    fn has_busy(&self) -> bool {
+        self.merging.as_ref().is_some_and(|merging| !merging.busy.is_empty())
+    }
+
     pub(crate) fn has_work(&self) -> bool {
         self.busy().any(Replica::has_work) || self.cluster.has_work() || !self.has_all_indexes()
     }
@@ -141,7 +147,7 @@ impl Keyspace {
     }
 
     pub(crate) fn is_merging(&self) -> bool {
-        self.busy().any(Replica::is_merging)
+        self.has_busy() && self.busy().any(Replica::is_merging)
     }
 
     pub(crate) fn is_merged(&self, key: &[u8]) -> bool {
@@ -177,7 +183,7 @@ impl Keyspace {
 
     /// Returns true if writers must wait for transfers and snapshots.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.busy().any(Replica::is_backlogged)
+        self.has_busy() && self.busy().any(Replica::is_backlogged)
             || self.merging.as_ref().is_some_and(|merging| merging.holds_writers)
             || self.is_ahead_of_peers()
     }

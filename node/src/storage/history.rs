@@ -14,7 +14,7 @@ use super::StorageError;
 use super::disk::name;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::stream::{Stream, StreamEntry};
-use crate::keyspace::entry::{Added, Collections, Entry, Field, Item, Keys, NEVER, Sorted};
+use crate::keyspace::entry::{Added, Collections, Entry, Field, Item, Keys, NEVER, Rare, Sorted};
 use crate::keyspace::sharding::Sharding;
 
 /// The maximum number of characters of a value that are shown.
@@ -161,11 +161,12 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         return vec![format!("{key} deleted")];
     };
     let (mut all, more, view) = (Vec::new(), &diff.more, value.view());
+    let has_rare = more.rare != Diff::<Rare>::default();
     let mut add = |what: String| all.push(format!("{key} {what}"));
     if diff.text.is_some() || !more.large.pages.is_empty() || diff.extras.added != Diff::<Added>::default() {
         add(view.read().map_or_else(|| "has no text any more".into(), |text| format!("= {}", shown(&text))));
     }
-    if !more.rare.is_empty() && view.registers().is_some() {
+    if has_rare && view.registers().is_some() {
         add("+ elements of the HyperLogLog".into());
     }
     more.set.added.iter().for_each(|member| add(format!("+ {}", shown(member))));
@@ -181,7 +182,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         let item = view.list().and_then(|items| items.get(place)).and_then(Item::get);
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
-    if let Some(stream) = view.stream().filter(|_| !more.rare.is_empty()) {
+    if let Some(stream) = view.stream().filter(|_| has_rare) {
         add(format!("is a stream of {} entries, up to {}", stream.len(), stream.last_id()));
     }
     // A new value records its time of creation in the same place.

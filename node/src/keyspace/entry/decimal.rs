@@ -201,6 +201,10 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
 
 /// Returns the number in a text. It may be infinite, but not `NaN`.
 pub(crate) fn float(text: &[u8]) -> Option<f64> {
+    // Most scores are short integers, which are exact as floats.
+    if (1..16).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        return Some(text.iter().fold(0, |number, digit| 10 * number + i64::from(digit - b'0')) as f64);
+    }
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     (!number.is_nan()).then_some(number)
 }
