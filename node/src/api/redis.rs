@@ -25,7 +25,6 @@ mod strong;
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -107,21 +106,12 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Starts to listen. The listener has the token before `first`, and the clients have the tokens
-    /// from there on.
-    pub(crate) fn listen(
-        address: SocketAddr,
-        tls: Arc<Tls>,
-        registry: &Registry,
-        first: usize,
-    ) -> io::Result<Self> {
-        let mut listener = TcpListener::bind(address)?;
-        registry.register(&mut listener, Token(first - 1), Interest::READABLE)?;
-        let clients = Clients::default();
-        Ok(Connections {
+    /// Serves the clients of a registered listener. They get the tokens from `first` on.
+    pub(crate) fn new(listener: TcpListener, tls: Arc<Tls>, first: usize) -> Self {
+        Connections {
             listener,
             tls,
-            clients,
+            clients: Clients::default(),
             unfinished: Vec::new(),
             stalled: Vec::new(),
             strangers: Strangers::new(),
@@ -133,7 +123,7 @@ impl Connections {
             buffer: vec![0; BUFFER_BYTES],
             begun: None,
             active_at: Instant::now(),
-        })
+        }
     }
 
     /// Accepts the clients that wait for a connection.

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mio::{Events, Poll, Token, Waker};
+use mio::net::TcpListener;
+use mio::{Events, Interest, Poll, Token, Waker};
 use tokio::sync::{mpsc, oneshot};
 
 use super::ServeError;
@@ -90,14 +91,18 @@ pub(crate) fn start(
     let LoopThread(jobs) = thread;
     let (poll, mut inbox, (end, ended)) = (Poll::new()?, Inbox::new(), oneshot::channel());
     let handle = Handle::new(&db, &mut inbox, Waker::new(poll.registry(), WAKE)?);
-    let clients = redis.map(|address| {
-        let clients = Connections::listen(address, tls, poll.registry(), FIRST_CLIENT);
-        clients.map_err(|error| ServeError::listen(address.port(), error))
-    });
-    let event_loop = EventLoop {
+    let listen = |address| {
+        let mut listener = TcpListener::bind(address)?;
+        poll.registry().register(&mut listener, LISTENER, Interest::READABLE).map(|()| listener)
+    };
+    let listener = redis
+        .map(|address| listen(address).map_err(|error| ServeError::listen(address.port(), error)))
+        .transpose()?;
+    // The interpreter of scripts has no locks, so it cannot move between threads.
+    let event_loop = move || EventLoop {
         poll,
         db,
-        clients: clients.transpose()?,
+        clients: listener.map(|listener| Connections::new(listener, tls, FIRST_CLIENT)),
         peers: Channels { all: BTreeMap::new(), since: begun },
         executor: Executor::default(),
         inbox,
@@ -110,7 +115,7 @@ pub(crate) fn start(
         drain: None,
         is_over: false,
     };
-    jobs.send(Box::new(move || _ = end.send(event_loop.run()))).map_err(|_| ServeError::Panicked)?;
+    jobs.send(Box::new(move || _ = end.send(event_loop().run()))).map_err(|_| ServeError::Panicked)?;
     Ok((handle, ended))
 }
 

@@ -40,9 +40,10 @@ pub(super) use self::scan::Cursors;
 pub(super) use self::streams::StreamWait;
 pub(super) use self::table::{Command, Flags};
 
-use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
+
+use rustc_hash::FxHashMap;
 
 use self::table::{
     ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, OVERWRITES, REMOVES_MEMBERS,
@@ -87,7 +88,7 @@ const BEHIND: &str = "ERR this command would reset a key before this node has ca
 const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
 
 /// All commands by name.
-pub(super) static COMMANDS: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
+pub(super) static COMMANDS: LazyLock<FxHashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
     let families = [
         bits::COMMANDS,
         cluster::COMMANDS,
@@ -384,7 +385,9 @@ impl Call<'_> {
 
     /// Returns an argument in lower case.
     fn word(&self, at: usize) -> String {
-        String::from_utf8_lossy(self.args.get(at).copied().unwrap_or_default()).to_lowercase()
+        let word = self.args.get(at).copied().unwrap_or_default();
+        // The strict check is several times faster.
+        str::from_utf8(word).map_or_else(|_| String::from_utf8_lossy(word).to_lowercase(), str::to_lowercase)
     }
 }
 

@@ -26,11 +26,13 @@ use mlua::{
     Either, Error, Function, HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib,
     Value, VmState,
 };
+use smallvec::SmallVec;
 
 pub(super) use self::base::sha1;
 pub(super) use self::deadline::Deadline;
 use self::run::{MAX_ERROR_BYTES, Refusal, Run, converting};
 use super::error::ErrorReply;
+use super::parser::Parts;
 use super::reply::Reply;
 
 /// The number of instructions between two readings of the clock.
@@ -155,7 +157,9 @@ impl Interpreter {
         let outcome = lua.scope(|scope| {
             let call = scope.create_function(|lua, mut args: MultiValue| {
                 let is_protected = args.front() == Some(&self.protected);
-                args.drain(..usize::from(is_protected));
+                if is_protected {
+                    args.pop_front();
+                }
                 command(lua, &args, *host.borrow_mut()).or_else(|error| match error.downcast_ref() {
                     Some(Refusal(message)) if is_protected => resp::tagged(lua, "err", message.as_str()),
                     _ => Err(error),
@@ -163,8 +167,8 @@ impl Interpreter {
             })?;
             self.limited(limits, || {
                 converting(lua, bytes, || self.bind.call::<()>((list(keys)?, list(args)?, call)))?;
-                let function: Function = lua.registry_value(&script.function)?;
-                let (has_returned, value): (bool, Value) = self.xpcall.call((function, &self.locate))?;
+                let (has_returned, value): (bool, Value) =
+                    self.xpcall.call((&script.function, &self.locate))?;
                 if has_returned && reported(&value).is_none() {
                     // This allocates nothing in Lua but the names of fields.
                     converting(lua, 0, || resp::answer(lua, &value, reply))?;
@@ -215,8 +219,11 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
         (None, Value::String(text)) => Ok(Either::Right(text.as_bytes())),
         _ => Err(Refusal::of("ERR Lua redis lib command arguments must be strings or integers")),
     };
-    let words = args.iter().map(word).collect::<mlua::Result<Vec<_>>>()?;
-    let words: Vec<&[u8]> =
+    let mut words = SmallVec::<[_; 8]>::new();
+    for value in args {
+        words.push(word(value)?);
+    }
+    let words: Parts<'_> =
         words.iter().map(|word| word.as_ref().either(String::as_bytes, |text| &**text)).collect();
     let mut reply = Reply { is_resp3: Run::with(lua, |run| run.is_resp3), ..Reply::default() };
     host(&words, &mut reply).map_err(|message| Refusal::of(&message))?;

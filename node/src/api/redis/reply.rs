@@ -42,28 +42,48 @@ impl Reply {
     /// Appends bytes that are already encoded.
     #[inline]
     pub(super) fn put(&mut self, bytes: &[u8]) {
-        self.is_too_long =
-            self.is_too_long || !self.lease.cover(self.bytes.len() + bytes.len()) && !self.is_vital;
-        if !self.is_too_long {
-            if self.bytes.len() + bytes.len() > self.bytes.capacity().max(MAX_COPIED_BYTES)
-                && is_capacity_free()
-            {
-                // Each doubling would leave a copy that the allocator returns late. Capacity takes no
-                // memory until it is written.
-                _ = self.bytes.try_reserve_exact(self.lease.limit().saturating_sub(self.bytes.len()));
-            }
-            // The line break after a large value must not double the buffer.
-            self.bytes.reserve(bytes.len() + 2);
+        if self.reserve(bytes.len()) {
             rejoin::codec::append(&mut self.bytes, bytes);
         }
     }
 
-    fn head(&mut self, kind: u8, number: impl itoa::Integer) {
-        self.put(&[kind]);
-        self.put(itoa::Buffer::new().format(number).as_bytes());
-        self.end();
+    /// Makes room for further bytes. Returns false if they must be left out.
+    #[inline]
+    fn reserve(&mut self, more: usize) -> bool {
+        let len = self.bytes.len() + more;
+        self.is_too_long = self.is_too_long || !self.lease.cover(len) && !self.is_vital;
+        if !self.is_too_long && len > self.bytes.capacity() {
+            self.grow(more);
+        }
+        !self.is_too_long
     }
 
+    #[cold]
+    fn grow(&mut self, more: usize) {
+        if self.bytes.len() + more > MAX_COPIED_BYTES && is_capacity_free() {
+            // Each doubling would leave a copy that the allocator returns late. Capacity takes no
+            // memory until it is written.
+            _ = self.bytes.try_reserve_exact(self.lease.limit().saturating_sub(self.bytes.len()));
+        }
+        // The line break after a large value must not double the buffer.
+        self.bytes.reserve(more + 2);
+    }
+
+    fn head(&mut self, kind: u8, number: impl itoa::Integer) {
+        let mut buffer = itoa::Buffer::new();
+        match *buffer.format(number).as_bytes() {
+            // With a constant length, the copy needs no call.
+            [one] => self.put(&[kind, one, b'\r', b'\n']),
+            [ten, one] => self.put(&[kind, ten, one, b'\r', b'\n']),
+            ref digits => {
+                self.put(&[kind]);
+                self.put(digits);
+                self.end();
+            }
+        }
+    }
+
+    #[inline]
     fn end(&mut self) {
         self.put(b"\r\n");
     }

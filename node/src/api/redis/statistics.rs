@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use rustc_hash::FxHashMap;
+
 /// The calls of a command up to which each is timed. Afterwards one of `SAMPLE` stands for the others, since
 /// reading the clock takes a tenth of the time of a quick command.
 const MAX_TIMED: u64 = 1_024;
@@ -13,7 +15,7 @@ const MAX_CODES: usize = 128;
 #[derive(Default)]
 pub(super) struct Statistics {
     /// The commands by the address of their name, which is compared faster than the name.
-    commands: BTreeMap<(usize, usize), CommandStats>,
+    commands: FxHashMap<(usize, usize), CommandStats>,
     /// The number of errors, in all and by code.
     pub(super) errors: u64,
     pub(super) codes: BTreeMap<String, u64>,
@@ -41,7 +43,9 @@ pub(super) type Timer = Option<(Instant, u32)>;
 
 impl Statistics {
     pub(super) fn commands(&self) -> impl Iterator<Item = &CommandStats> {
-        self.commands.values()
+        let mut all: Vec<_> = self.commands.values().collect();
+        all.sort_unstable_by_key(|command| command.name);
+        all.into_iter()
     }
 
     pub(super) fn begin(&mut self, name: &'static str) -> Timer {

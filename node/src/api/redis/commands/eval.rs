@@ -12,6 +12,7 @@ use super::{
     other, read, subcommands, whole, with_keys, write,
 };
 use crate::api::redis::lua::{Deadline, STOPPED};
+use crate::api::redis::parser::Parts;
 use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
 use crate::cluster::quorum::Consistency;
@@ -61,7 +62,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     let count = usize::try_from(whole(args[2])?).map_err(|_| "ERR Number of keys can't be negative")?;
     let (keys, rest) =
         args[3..].split_at_checked(count).ok_or("ERR Number of keys can't be greater than number of args")?;
-    let names: Vec<&[u8]> = keys.iter().map(|key| name_of(key)).collect();
+    let names: Parts<'_> = keys.iter().map(|key| name_of(key)).collect();
     // The commands of the script borrow the clients and the session.
     let (mut scripts, mut reply) = (std::mem::take(&mut call.clients.scripts), std::mem::take(call.reply));
     let (database, was_in_transaction) = (call.session.database, call.session.is_in_transaction);

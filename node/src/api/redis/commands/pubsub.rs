@@ -193,7 +193,9 @@ pub(in crate::api::redis) fn deliver(
     clients: &mut Clients,
     mut own: Option<(usize, &mut Reply)>,
 ) {
-    db.publish_notifications();
+    if db.keys.has_notifications() {
+        db.publish_notifications();
+    }
     let mut send = |slot: usize, write: &dyn Fn(&mut Reply)| match &mut own {
         Some((own, reply)) if *own == slot => write(reply),
         _ => clients.reply(slot).into_iter().for_each(write),

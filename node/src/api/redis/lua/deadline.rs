@@ -3,7 +3,8 @@
 //! A write cannot be undone, so a stopped script may leave its keys inconsistent. Only runaway scripts should be
 //! stopped: the timeout counts CPU time, which excludes a pause of the process, and begins anew while the script writes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use crate::system::{allocated, thread_time};
@@ -18,7 +19,7 @@ const UNCOUNTED: Duration = Duration::from_millis(1);
 
 /// The interpreter and the commands of a script share it.
 #[derive(Clone)]
-pub(crate) struct Deadline(Arc<Mutex<Period>>);
+pub(crate) struct Deadline(Rc<RefCell<Period>>);
 
 struct Period {
     number: u32,
@@ -35,7 +36,7 @@ struct Period {
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
         let (earliest, max_bytes) = (Instant::now() + UNCOUNTED, allocated() + MAX_GROWTH_BYTES);
-        Deadline(Arc::new(Mutex::new(Period {
+        Deadline(Rc::new(RefCell::new(Period {
             number: 1,
             timeout,
             end: None,
@@ -46,11 +47,11 @@ impl Deadline {
     }
 
     pub(crate) fn record_write(&self) {
-        self.period().has_written = true;
+        self.0.borrow_mut().has_written = true;
     }
 
     pub(crate) fn is_past(&self) -> bool {
-        let (mut period, now) = (self.period(), Instant::now());
+        let (mut period, now) = (self.0.borrow_mut(), Instant::now());
         if now < period.earliest {
             return false;
         }
@@ -63,10 +64,6 @@ impl Deadline {
             (period.end, period.earliest) = (Some(spent + timeout), now + timeout);
         }
         period.earliest <= now
-    }
-
-    fn period(&self) -> MutexGuard<'_, Period> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -89,11 +86,11 @@ mod tests {
         for (writing, periods) in [(0, 1), (2, 3), (u32::MAX, MAX_PERIODS)] {
             let deadline = Deadline::after(TIMEOUT);
             while !deadline.is_past() {
-                if deadline.period().number <= writing {
+                if deadline.0.borrow().number <= writing {
                     deadline.record_write();
                 }
             }
-            assert_eq!(deadline.period().number, periods);
+            assert_eq!(deadline.0.borrow().number, periods);
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn value(lua: &Lua, rest: &mut &[u8]) -> Result<Value> {
     match (*kind, text.parse::<usize>()) {
         (b'+', _) => tagged(lua, "ok", lua.create_string(line)?),
         (b'-', _) => tagged(lua, "err", lua.create_string(line)?),
-        (b':', _) => Ok(Value::Number(float())),
+        (b':', whole) => Ok(Value::Number(whole.map_or_else(|_| float(), |whole| whole as f64))),
         (b',', _) => tagged(lua, "double", float()),
         (b'_', _) => Ok(Value::Nil),
         (b'$' | b'=', Ok(len)) => {

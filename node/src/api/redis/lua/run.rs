@@ -110,7 +110,7 @@ impl<'a> Library<'a> {
     pub(super) fn add<A: FromLuaMulti, R: IntoLuaMulti>(
         &self,
         name: &str,
-        function: impl Fn(&Lua, A) -> Result<R> + Send + 'static,
+        function: impl Fn(&Lua, A) -> Result<R> + 'static,
     ) -> Result<()> {
         let located = move |lua: &Lua, args| match function(lua, args) {
             Err(Error::RuntimeError(message)) => {
