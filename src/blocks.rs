@@ -509,7 +509,7 @@ mod tests {
 
         #[test]
         fn a_run_is_removed_across_blocks(len in 2..9_000_u16, runs in any::<[(u16, u16); 4]>()) {
-            let (mut blocks, mut all) = (Blocks::default(), Vec::from_iter(0..len));
+            let (mut blocks, mut all) = (Blocks::default(), (0..len).collect::<Vec<_>>());
             (0..len).for_each(|n| blocks.insert(blocks.find(|other: &u16| other.cmp(&n)).unwrap_err(), n));
             blocks.keep_sum(|n| (*n).into());
             for (at, n) in runs.into_iter().chain([(0, u16::MAX)]) {
