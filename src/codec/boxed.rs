@@ -36,6 +36,10 @@ impl<S: Columns> Columns for Boxed<S> {
         }
     }
 
+    fn may_settle_place(&self, place: &mut Input<'_>) -> bool {
+        self.get().is_some_and(|content| content.may_settle_place(place))
+    }
+
     fn settle_place(&mut self, visit: &mut Visit<'_>) {
         places::settle_boxed(self, visit);
     }

@@ -96,7 +96,7 @@ pub trait Columns: DotStore {
     fn list_facts(&self, list: &mut FactList);
 
     /// Returns true if the store can be cut into ranges: it has no sequences, trees or unknown
-    /// fields, and at most `depth` levels of records. The next six functions require that.
+    /// fields, and at most `depth` levels of records. The next seven functions require that.
     #[doc(hidden)]
     fn has_ranges(_depth: u32) -> bool {
         false
@@ -133,6 +133,12 @@ pub trait Columns: DotStore {
     /// Adds the places that a change touches, and at which settling combines or drops facts.
     #[doc(hidden)]
     fn find_places(_: &Self::Change, _: &mut Places) {}
+
+    /// Returns false if settling cannot change one of those places as it is now.
+    #[doc(hidden)]
+    fn may_settle_place(&self, _: &mut Input<'_>) -> bool {
+        true
+    }
 
     /// Settles one of those places.
     #[doc(hidden)]
@@ -347,6 +353,10 @@ impl<V: Element + Clone + Eq> Columns for Dots<V> {
         rows::read_dots(reader)
     }
 
+    fn may_settle_place(&self, _: &mut Input<'_>) -> bool {
+        self.len() > 1
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         self.facts.iter().for_each(|(tag, value)| list.push(*tag, |out| value.write(out)));
     }
@@ -494,6 +504,12 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         places::find_in_map::<K, S>(change, found);
     }
 
+    fn may_settle_place(&self, place: &mut Input<'_>) -> bool {
+        // The place ends here if this map is within a type that combines its own facts.
+        let Ok(key) = K::read(place) else { return true };
+        self.get(&key).is_some_and(|child| child.may_settle_place(place))
+    }
+
     fn settle_place(&mut self, visit: &mut Visit<'_>) {
         if let Ok(key) = K::read(&mut visit.place) {
             places::settle_child(self, &key, visit);
@@ -586,6 +602,10 @@ impl<T: Newtype<Inner: Columns>> Columns for T {
 
     fn find_places(change: &Self::Change, found: &mut Places) {
         places::find_in_newtype::<T>(change, found);
+    }
+
+    fn may_settle_place(&self, place: &mut Input<'_>) -> bool {
+        T::SETTLED == Settled::Dropped || self.inner().may_settle_place(place)
     }
 
     fn settle_place(&mut self, visit: &mut Visit<'_>) {

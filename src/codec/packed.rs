@@ -395,6 +395,11 @@ impl<S: Pack> Columns for Packed<S> {
         S::find_places(change, found);
     }
 
+    fn may_settle_place(&self, place: &mut Input<'_>) -> bool {
+        // Unpacking would cost as much as the settling.
+        self.may_settle() && (self.is_packed() || self.get().may_settle_place(place))
+    }
+
     fn settle_place(&mut self, visit: &mut Visit<'_>) {
         if self.may_settle() {
             self.modify(|content| content.settle_place(visit));

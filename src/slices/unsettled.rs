@@ -1,5 +1,7 @@
 //! An index of the [places](crate::codec::places) with unsettled facts, so that settling need not
 //! visit the others.
+//!
+//! A counter with a single increment has nothing to combine, and stays out of the index until its next one.
 
 use alloc::collections::btree_set::{BTreeSet, IntoIter};
 use alloc::sync::Arc;
@@ -19,6 +21,9 @@ type Unvisited<K> = Peekable<IntoIter<(K, Place)>>;
 /// The maximum number of places that leave the index with their key. Further ones wait for a settlement.
 const MAX_DROPPED_PLACES: usize = 1_024;
 
+/// The number of places that are examined together. Their keys are still in the processor's cache.
+const MAX_RECENT_PLACES: usize = 32;
+
 /// The cost of the search for a place, which takes as long as the visit of some facts.
 const SEARCH_COST: usize = 4 * FACT_COST;
 /// The budget that a new place adds to the next step. It exceeds its cost, so settling overtakes the writers.
@@ -28,6 +33,8 @@ const MAX_STEP: usize = 16;
 
 pub(crate) struct Unsettled<K> {
     places: Index<K>,
+    /// The places of the last deltas, which enter the index if settling may change them.
+    recent: Vec<(K, Place)>,
     /// The keys from which the last delta has only removed facts.
     shrunk: Vec<K>,
     /// The events whose places were noted. Those of a joined or recovered state are not.
@@ -44,6 +51,7 @@ impl<K: Ord + Clone> Unsettled<K> {
     pub(crate) fn new() -> Self {
         Unsettled {
             places: BTreeSet::new(),
+            recent: Vec::new(),
             shrunk: Vec::new(),
             events: Version::new(),
             due: None,
@@ -57,17 +65,28 @@ impl<K: Ord + Clone> Unsettled<K> {
     }
 
     /// Notes the places of a delta. The state has all earlier deltas, and may have this one.
-    pub(crate) fn add<S: Columns>(&mut self, state: &DotMap<K, S>, delta: &Delta<DotMap<K, S>>) {
+    pub(crate) fn add<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
         if !self.shrunk.is_empty() {
             self.drop_removed(state);
         }
+        if self.recent.len() >= MAX_RECENT_PLACES {
+            self.index_recent(state);
+        }
         self.events.union(delta.events());
+        // An earlier increment that is missing may come by a join, which notes no places.
+        let follows_gap =
+            || delta.events().intervals().any(|(id, first, _)| state.version().prefix(id) + 1 < first);
+        let mut is_after_gap = None;
         for (key, change) in delta.change.iter() {
             let mut found = Places::new();
             S::find_places(change, &mut found);
             self.credit = self.credit.saturating_add(found.len() * CREDIT);
             while let Some(place) = found.pop() {
-                self.places.insert((key.clone(), place));
+                if *is_after_gap.get_or_insert_with(follows_gap) {
+                    self.places.insert((key.clone(), place));
+                } else if self.recent.last().is_none_or(|last| (&last.0, &last.1) != (key, &place)) {
+                    self.recent.push((key.clone(), place));
+                }
             }
             if !self.places.is_empty() {
                 let mut adds = false;
@@ -75,6 +94,18 @@ impl<K: Ord + Clone> Unsettled<K> {
                 self.shrunk.extend((!adds).then(|| key.clone()));
             }
         }
+    }
+
+    /// Moves the recent places into the index. The state has their deltas, or has refused them. This must
+    /// precede a join in slices, whose version has events before the places have their facts.
+    pub(crate) fn index_recent<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>) {
+        // The events of a refused delta may come by a join instead.
+        self.events = self.events.intersection(state.version());
+        let limits = own_limits();
+        self.places.extend(self.recent.drain(..).filter(|(key, place)| {
+            state.get(key).is_some_and(|child| child.may_settle_place(&mut Input::of(place, &limits)))
+        }));
+        self.recent.shrink_to(2 * MAX_RECENT_PLACES);
     }
 
     /// Drops the places of the keys that are gone. While a replica is away nothing is settled, and
@@ -89,9 +120,8 @@ impl<K: Ord + Clone> Unsettled<K> {
 
     /// Begins to settle the places, after the horizon has advanced from `before`. Returns false if the
     /// index may lack some.
-    pub(crate) fn begin<S>(&mut self, state: &Causal<S>, before: &Arc<Version>) -> bool {
-        // A delta that was noted may have been refused. Its places are dropped now.
-        self.events = self.events.intersection(state.version());
+    pub(crate) fn begin<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>, before: &Arc<Version>) -> bool {
+        self.index_recent(state);
         let is_complete = self.events.covers(&state.horizon().difference(before));
         if is_complete && !self.places.is_empty() {
             self.due = Some((Arc::clone(before), core::mem::take(&mut self.places).into_iter().peekable()));
@@ -104,7 +134,7 @@ impl<K: Ord + Clone> Unsettled<K> {
     pub(crate) fn step<S: Columns>(&mut self, state: &mut Causal<DotMap<K, S>>, budget: usize) {
         let Some((before, due)) = &mut self.due else { return };
         let (settling, horizon) = (&state.settling_since(before), &state.horizon().clone());
-        let (limits, mut cost) = (Limits { memory: u64::MAX, ..Limits::default() }, 0);
+        let (limits, mut cost) = (own_limits(), 0);
         let (store, names) = state.store_mut();
         let credit = self.credit.min(budget.saturating_mul(MAX_STEP - 1));
         self.credit -= credit;
@@ -136,9 +166,15 @@ impl<K: Ord + Clone> Unsettled<K> {
     }
 }
 
+/// Returns the limits for reading a place, which this replica has written.
+fn own_limits() -> Limits {
+    Limits { memory: u64::MAX, ..Limits::default() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::LogBounds;
     use crate::{Counter, Replica, ReplicaId};
 
     #[test]
@@ -146,8 +182,11 @@ mod tests {
         let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
         let mut unsettled = Unsettled::new();
         for key in 0..100 {
-            let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
-            unsettled.add(replica.state(), &added.delta);
+            for _ in 0..2 {
+                let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
+                unsettled.add(replica.state(), &added.delta);
+            }
+            unsettled.index_recent(replica.state());
             if key % 50 != 49 {
                 let removed = replica.edit_at(1, |counters| counters.remove(&key));
                 unsettled.add(replica.state(), &removed.delta);
@@ -157,17 +196,63 @@ mod tests {
     }
 
     #[test]
+    fn a_counter_enters_the_index_with_its_second_increment() {
+        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        let mut unsettled = Unsettled::new();
+        for key in (0..100).chain([7, 70]) {
+            let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
+            unsettled.add(replica.state(), &added.delta);
+        }
+        unsettled.index_recent(replica.state());
+        assert!(unsettled.places.iter().map(|(key, _)| *key).eq([7, 70]));
+    }
+
+    #[test]
+    fn an_increment_is_combined_with_an_earlier_one_that_a_later_join_brings() {
+        let [mut writer, mut reader] =
+            [1, 2].map(|id| Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(id)));
+        reader.use_slices(1 << 10);
+        reader.keep_log(LogBounds::default());
+        writer.edit_at(1, |counters| counters.entry(7).add(1));
+        let first = writer.state().clone();
+        reader.apply(writer.edit_at(1, |counters| counters.entry(7).add(1)).delta);
+        // These fill the list of recent places.
+        (100..200).for_each(|key| _ = reader.apply(writer.edit_at(1, |all| all.entry(key).add(1)).delta));
+        reader.join_ref(&first);
+        for stable in [first.version(), &writer.version().clone()] {
+            assert!(reader.settle(stable) && writer.settle(stable));
+            reader.finish_slices();
+        }
+        assert_eq!(reader.state(), writer.state());
+    }
+
+    #[test]
+    fn the_events_of_a_refused_delta_do_not_count_as_indexed() {
+        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        let mut unsettled = Unsettled::new();
+        let first = replica.edit_at(1, |counters| counters.entry(7).add(1));
+        unsettled.add(replica.state(), &first.delta);
+        let before = replica.state().clone();
+        unsettled.add(&before, &replica.edit_at(1, |counters| counters.entry(7).add(1)).delta);
+        unsettled.index_recent(&before);
+        let mut joined = replica.state().clone();
+        let horizon = joined.advance_horizon(replica.version()).unwrap();
+        assert!(!unsettled.begin(&joined, &horizon));
+    }
+
+    #[test]
     fn settling_keeps_pace_with_writers_that_exceed_its_budget() {
         let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
         // This is the budget for about three counters.
         replica.use_slices(1 << 10);
         for round in 0..200 {
-            (0..20)
-                .for_each(|key| _ = replica.edit_at(1, |counters| counters.entry(round * 20 + key).add(1)));
+            for key in (0..40).map(|n| round * 20 + n / 2) {
+                replica.edit_at(1, |counters| counters.entry(key).add(1));
+            }
             replica.settle(&replica.version().clone());
             replica.work(0);
             let behind = replica.version().difference(replica.state().horizon()).dot_count();
-            assert!(behind <= 200, "{behind} events in round {round}");
+            assert!(behind <= 400, "{behind} events in round {round}");
         }
     }
 }

@@ -433,6 +433,7 @@ where
         let (mut taken, is_watched) = (self.slicer.take(), self.observer.is_some());
         let is_joined = self.observed(|state| {
             let slices = concrete::<K, S>(&mut taken)?;
+            slices.unsettled.index_recent(state);
             slices.merge = Some(staged.join(state).ok()?);
             // Watchers get the difference of the whole join.
             if is_watched {

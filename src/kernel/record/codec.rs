@@ -227,6 +227,15 @@ macro_rules! __record_codec {
                 );)*
             }
 
+            fn may_settle_place(&self, place: &mut $crate::codec::Input<'_>) -> ::core::primitive::bool {
+                const NAMES: &[&::core::primitive::str] = &[$($crate::__record! { @name $field $c }),*];
+                let rank = place.number::<::core::primitive::usize>().ok();
+                $(if rank == ::core::option::Option::Some(const { $crate::codec::range::rank($crate::__record! { @name $field $c }, NAMES) }) {
+                    return $crate::codec::Columns::may_settle_place(self.__fields().$field, place);
+                })*
+                true
+            }
+
             fn settle_place(&mut self, visit: &mut $crate::codec::places::Visit<'_>) {
                 const NAMES: &[&::core::primitive::str] = &[$($crate::__record! { @name $field $c }),*];
                 let (fields, ::core::option::Option::Some(rank)) = (self.__fields_mut(), visit.field()) else { return };

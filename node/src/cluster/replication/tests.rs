@@ -406,7 +406,8 @@ fn the_reports_of_an_older_copy_settle_nothing() {
 fn settling_visits_only_the_counters_that_have_changed() {
     let mut side = Side::new("alone", &[]);
     side.pass_second();
-    for n in 0..2_000_u16 {
+    // A single increment has nothing to be combined with.
+    for n in (0..2_000_u16).chain(0..2_000) {
         side.db.keys.increment_field(b"hash", &n.to_be_bytes(), 1).unwrap();
     }
     let steps = |side: &mut Side| {
