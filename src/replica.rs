@@ -9,6 +9,7 @@
 //! | [`UndoLog`] | undo and redo |
 
 mod budget;
+mod coalescing;
 pub(crate) mod durability;
 pub(crate) mod identity;
 pub(crate) mod log;
@@ -28,6 +29,7 @@ use core::fmt;
 use core::ops::Deref;
 
 pub use self::budget::LogBudget;
+use self::coalescing::Logging;
 pub use self::durability::Mark;
 use self::durability::{Durable, Moment};
 use self::identity::Writer;
@@ -415,8 +417,20 @@ impl<D: Data> Replica<D> {
         undoable_on: Option<u32>,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
+        self.flush_log();
+        self.transact_as(now, undoable_on, Logging::Append, write)
+    }
+
+    #[inline]
+    fn transact_as<R, E>(
+        &mut self,
+        now: Option<u64>,
+        undoable_on: Option<u32>,
+        logging: Logging,
+        write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
+    ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         if !cfg!(debug_assertions) {
-            return self.run(now, undoable_on, write);
+            return self.run(now, undoable_on, logging, write);
         }
         // Each closure gets its own copy of the code around it. That makes optimised writes fast,
         // and only makes other builds slow.
@@ -425,7 +439,7 @@ impl<D: Data> Replica<D> {
             result = write.take().map(|write| write(edit));
             if matches!(result, Some(Ok(_))) { Ok(()) } else { Err(()) }
         };
-        match (self.run(now, undoable_on, erased), result) {
+        match (self.run(now, undoable_on, logging, erased), result) {
             (Ok(Commit { delta, .. }), Some(Ok(value))) => Ok(Commit { value, delta }),
             (_, Some(Err(error))) => Err(EditError::Failed(error)),
             (Err(EditError::TooDeep), _) => Err(EditError::TooDeep),
@@ -442,6 +456,7 @@ impl<D: Data> Replica<D> {
         &mut self,
         now: Option<u64>,
         undoable_on: Option<u32>,
+        logging: Logging,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         self.stop_observing_for_nobody();
@@ -472,7 +487,7 @@ impl<D: Data> Replica<D> {
                 is_unmerged = true;
                 return false;
             }
-            let encoded = log.encode(delta);
+            let encoded = if logging == Logging::Append { log.encode(delta) } else { None };
             // A reader refuses data that is nested more deeply, so such a write must fail here.
             let is_readable = encoded.as_ref().is_none_or(|(_, depth)| *depth <= MAX_DEPTH);
             entry = encoded.map(|(entry, _)| entry);
@@ -536,6 +551,7 @@ impl<D: Data> Replica<D> {
         if self.has(delta.events()) {
             return Ok(false);
         }
+        self.flush_log();
         // The log must have each event once.
         let new_events =
             if self.version().intersects(delta.events()) { delta.without(self.version()) } else { delta };
@@ -673,16 +689,17 @@ impl<D: Data> Replica<D> {
         }
     }
 
-    /// Returns the number of changes of the state, of each sort.
+    /// Returns the number of changes of the state, of each sort. Coalesced deltas do not count, since a
+    /// mark with them would also cover those that join them later.
     #[inline]
     pub(crate) fn moment(&self) -> Moment {
         Moment { deltas: self.log.span().1, jumps: self.jumps + self.staged, settlings: self.settled }
     }
 
-    /// Returns the number of changes of the state.
+    /// Returns the number of changes that must be stored for the present state.
     #[inline]
     pub(crate) fn changes(&self) -> u64 {
-        self.moment().changes()
+        self.moment().changes() + u64::from(self.log.has_coalesced())
     }
 
     /// Completes the state by the result of a reconciliation, which the log does not have. Returns

@@ -188,6 +188,7 @@ impl<D: Replicated> Replica<D> {
 
     /// Returns a record without changes that begins a series, after `records` others.
     pub(crate) fn empty_record(&mut self, records: u64) -> Record {
+        self.flush_log();
         let mut series = Series::anew(records.max(self.durable.issued), None);
         let bytes = self.begin_record(&mut series);
         Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false }

@@ -286,6 +286,7 @@ impl<D: Replicated> Replica<D> {
     }
 
     fn keep_for_record(&mut self, kind: Unlogged, bytes: Vec<u8>) {
+        self.flush_log();
         let Moment { deltas, jumps: jump, .. } = self.moment();
         if self.durable.is_tracked() {
             self.durable.completions.push(Completion { jump, kind, deltas, bytes });

@@ -32,9 +32,12 @@ pub(crate) struct Log<D> {
     first: u64,
     /// The events in the log.
     events: Version,
-    /// The bytes of the entries, and of all that were ever appended.
+    /// The [coalesced](super::coalescing) deltas, which become the next entry.
+    pub(super) coalesced: Option<D>,
+    /// The bytes of the entries, and the bytes and events of all that were ever appended.
     bytes: u64,
     appended_bytes: u64,
+    appended_events: u64,
     bounds: LogBounds,
     /// The entries before this number are stored. Links may send them, and they may be removed.
     stored: u64,
@@ -125,8 +128,10 @@ impl<D> Default for Log<D> {
             entries: VecDeque::new(),
             first: 0,
             events: Version::new(),
+            coalesced: None,
             bytes: 0,
             appended_bytes: 0,
+            appended_events: 0,
             bounds: LogBounds::default(),
             stored: u64::MAX,
             sendable_end: 0,
@@ -206,6 +211,7 @@ impl<D: PortableDelta> Log<D> {
             // Few peers have a part of a delta, so only then is it taken apart.
             new_events.join(if seen.intersects(&entry.events) { delta.without(seen) } else { delta });
         }
+        self.coalesced.iter().for_each(|delta| _ = new_events.join(delta.without(seen)));
         new_events
     }
 }
@@ -269,6 +275,7 @@ impl<D> Log<D> {
         self.events.union(&entry.events);
         self.bytes += entry.bytes.len() as u64;
         self.appended_bytes += entry.bytes.len() as u64;
+        self.appended_events = self.appended_events.saturating_add(entry.count());
         self.entries.push_back(entry);
         // Links must not send events that a crash could lose here.
         self.sendable_end = self.span().1.min(self.stored);
@@ -406,6 +413,16 @@ impl<D> Log<D> {
 
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended_bytes
+    }
+
+    pub(crate) fn appended_events(&self) -> u64 {
+        self.appended_events
+    }
+
+    /// Returns true if some deltas wait to become an entry.
+    #[inline]
+    pub(crate) fn has_coalesced(&self) -> bool {
+        self.coalesced.is_some()
     }
 }
 

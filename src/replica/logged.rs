@@ -7,7 +7,7 @@ use super::{LogBounds, LogBudget, Replica, Replicated};
 use crate::causality::Version;
 use crate::codec::Columns;
 use crate::codec::name_table::NameTable;
-use crate::kernel::{Causal, Data, DeltaOf};
+use crate::kernel::{Causal, Data, DeltaOf, Events};
 
 impl<D: Replicated> Replica<D> {
     /// Keeps the latest deltas in a log from now on, within the given bounds. Links do this too,
@@ -41,12 +41,13 @@ impl<D: Replicated> Replica<D> {
         self.log.share(budget);
     }
 
-    /// Turns the log on, for links.
+    /// Turns the log on and flushes it, for links and records.
     #[inline]
     pub(crate) fn need_log(&mut self) {
         if !self.log.is_on() {
             self.log.turn_on();
         }
+        self.flush_log();
     }
 
     /// Returns the events that a replica at version `seen` lacks, as one delta; `None` if the log
@@ -67,6 +68,7 @@ impl<D: Replicated> Replica<D> {
         // Events that were joined as a state are in the version, and not in the log.
         let mut missing = self.version().difference(seen);
         missing.subtract(self.log.events());
+        self.log.coalesced.iter().for_each(|delta| missing.subtract(delta.events()));
         missing.is_empty()
     }
 
@@ -86,6 +88,11 @@ impl<D: Replicated> Replica<D> {
         self.log.appended_bytes()
     }
 
+    /// Returns the number of their events. A recovery takes a step for each.
+    pub fn logged_events(&self) -> u64 {
+        self.log.appended_events()
+    }
+
     /// Combines the deltas since a [position](Self::log_position) of the log, so that every peer
     /// applies all of them or none, as if they were one transaction. Call it before the replica is
     /// stored or its links are polled. `O(1)` for each delta.
@@ -102,7 +109,11 @@ impl<D: Replicated> Replica<D> {
     /// bank.combine_since(start);
     /// ```
     pub fn combine_since(&mut self, position: u64) {
-        self.log.combine_from(position);
+        // Coalesced deltas alone are one delta already, and later ones may still join them.
+        if self.log_position() > position {
+            self.flush_log();
+            self.log.combine_from(position);
+        }
     }
 
     /// Removes the oldest deltas from the log, as long as all their events are in `known`: those
@@ -162,6 +173,7 @@ where
     /// assert!(draft.logged_bytes() < 2_000);
     /// ```
     pub fn compact_since(&mut self, position: u64) {
+        self.flush_log();
         self.combine_since(position);
         self.log.compact_from(position);
     }

@@ -21,6 +21,7 @@ impl<T: Replicated> Link<T> {
     ///
     /// As [`handle_frame`](Self::handle_frame).
     pub fn resume(&mut self, replica: &mut Replica<T>, now: u64) -> Result<bool, LinkError> {
+        replica.need_log();
         let mut grew = false;
         while self.deferred.front().is_some_and(|message| !must_wait(replica, message))
             && let Some(message) = self.deferred.pop_front()

@@ -52,6 +52,7 @@ impl<T: Replicated> Link<T> {
     #[inline]
     fn due(&self, replica: &Replica<T>, now: u64) -> Due {
         match &self.phase {
+            _ if replica.log.has_coalesced() => Due::Anything,
             Phase::Open(open) if now < self.idle_until && !self.state.has_announcements(replica) => {
                 open.due(replica)
             }

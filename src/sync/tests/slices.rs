@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::ControlFlow;
 
-use crate::kernel::{Boxed, DotMap};
+use crate::kernel::{Boxed, DotMap, Handle};
 use crate::persist::folder::Keep;
 use crate::replica::LogBounds;
 use crate::sim::SimulatedDisk;
@@ -133,14 +133,14 @@ impl World {
         state
     }
 
-    /// Writes to a few keys, in transactions that are combined.
+    /// Writes to a few keys, in transactions that are combined. Some are coalesced with earlier and later ones.
     fn write(&mut self, at: usize) {
         let (start, mut events) = (self.nodes[at].replica.log_position(), Version::new());
         for _ in 0..=self.draw(3) {
             let (key, kind, n) = (u16::from(self.byte(self.keys.into())), self.draw(12), self.byte(6));
             let replica = &mut self.nodes[at].replica;
             while !replica.merge_key(&key) {}
-            let commit = replica.edit_at(self.now, |keys| {
+            let write = |keys: &mut Handle<'_, Keys>| {
                 let mut value = keys.entry(key);
                 match kind {
                     0 | 1 => value.text.set(n.to_string().repeat(n.into())),
@@ -154,9 +154,17 @@ impl World {
                     10 => _ = value.banned.remove(n % 2),
                     _ => _ = keys.remove(&key),
                 }
-            });
-            events.union(commit.events());
-            self.deltas.push(commit.delta);
+                Ok::<(), ()>(())
+            };
+            let delta = if n < 4 {
+                let before = replica.version().clone();
+                replica.try_edit_coalesced(self.now, write).unwrap();
+                replica.since(&before).unwrap()
+            } else {
+                replica.try_edit_at(self.now, write).unwrap().delta
+            };
+            events.union(delta.events());
+            self.deltas.push(delta);
         }
         if start % 2 == 0 {
             self.nodes[at].replica.combine_since(start);

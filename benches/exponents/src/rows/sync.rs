@@ -59,7 +59,7 @@ pub const REPLICAS: &[Row] = &[
         measured(|| replica.keep_log(bounds));
     }),
     row(
-        "Replica::id version state identity stored is_stored log_len logged_bytes renewed is_member watch on_change, sync::claimed",
+        "Replica::id version state identity stored is_stored log_len logged_bytes logged_events renewed is_member watch on_change, sync::claimed",
         "n times",
         |order| {
             let mut replica = logged::<Books>(0);
@@ -74,11 +74,17 @@ pub const REPLICAS: &[Row] = &[
                     replica.version().is_empty(),
                     replica.is_stored(),
                 );
-                let log = (replica.log_len(), replica.logged_bytes());
+                let log = (replica.log_len(), replica.logged_bytes(), replica.logged_events());
                 (read, log, rejoin::sync::claimed(&replica), replica.renewed().is_some())
             });
         },
     ),
+    row("Replica::try_edit_coalesced flush_log", "n transactions in one entry", |order| {
+        let mut replica = logged::<Books>(0);
+        times(order, |n| replica.try_edit_coalesced(0, |set| Ok::<_, ()>(set.insert(n))));
+        measured(|| replica.flush_log());
+        assert_eq!(replica.log_position(), 1);
+    }),
     row("Replica::has renew_identity, sync::trust", "the same version, n replicas, n times", |order| {
         let mut replica = heard(order);
         let token: Version = [dot(order.len() as u64 / 2, 0)].into_iter().collect();
