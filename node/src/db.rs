@@ -93,6 +93,8 @@ pub(crate) struct Node {
     pub(crate) begun: u64,
     /// Asks the process to stop, as a signal does.
     pub(crate) shutdown: Arc<Notify>,
+    /// Wakes the task that connects to other nodes. Polling would double the CPU time of an idle node.
+    pub(crate) attempt_due: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -180,6 +182,9 @@ impl Db {
         } else {
             let streams = self.cache.as_ref().map(|cache| cache as &dyn Streams);
             self.cluster.tick(&mut self.keys, streams, system_clock, before);
+            if self.cluster.has_due_attempts() {
+                self.node.attempt_due.notify_one();
+            }
         }
         let now = self.keys.now();
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());

@@ -156,12 +156,13 @@ impl Peers {
     /// only the nodes in the options.
     pub(crate) async fn keep_connected(self, discovers: bool) {
         let (handle, mut attempts) = (self.handle.of(Class::Peers), JoinSet::new());
-        while let Ok(due) = handle.run(move |db| db.cluster.poll_attempts(discovers)).await {
+        let poll = move |db: &mut Db| (db.cluster.poll_attempts(discovers), db.node.attempt_due.clone());
+        while let Ok((due, next)) = handle.run(poll).await {
             for address in due {
                 attempts.spawn(self.clone().attempt(address));
             }
             while attempts.try_join_next().is_some() {}
-            sleep(TICK).await;
+            next.notified().await;
         }
     }
 

@@ -309,6 +309,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         consistency: options.consistency,
         begun: clock(),
         shutdown: Arc::default(),
+        attempt_due: Arc::default(),
     };
     let shutdown = node.shutdown.clone();
     let (begun, stored) = (Instant::now(), Stored::read(&data)?);

@@ -89,9 +89,13 @@ impl Breaker {
         }
     }
 
+    fn is_due(&self) -> bool {
+        !self.is_connected && !self.is_trying && self.wait.is_zero()
+    }
+
     /// Returns true if an attempt begins now.
     fn poll_attempt(&mut self) -> bool {
-        let is_due = !self.is_connected && !self.is_trying && self.wait.is_zero();
+        let is_due = self.is_due();
         self.is_trying |= is_due;
         is_due
     }
@@ -149,6 +153,11 @@ impl Cluster {
         let breaker = self.breakers.get_mut(address).map(Breaker::handle_end);
         // JetStream also brings the members of other regions, which may be out of reach forever.
         breaker.is_some() && (!self.has_jetstream() || self.seeds.contains(address))
+    }
+
+    /// Returns true if [`poll_attempts`](Self::poll_attempts) may have work.
+    pub(crate) fn has_due_attempts(&self) -> bool {
+        self.breakers.values().any(Breaker::is_due)
     }
 
     /// Returns the addresses to connect to now. Without `discovers`, they are among the options.
