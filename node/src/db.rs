@@ -199,6 +199,8 @@ impl Db {
     /// Continues the work that earlier iterations have begun. It comes after the new requests, and its
     /// writes are stored with theirs.
     pub(crate) fn resume(&mut self) {
+        // Eviction and removals measure the log.
+        self.keys.flush_log();
         self.load_shards(false);
         self.keys.set_memory_short(self.memory.is_half_full());
         self.keys.work(self.cluster.uptime(), false);
@@ -221,6 +223,7 @@ impl Db {
     /// [`Keyspace::disk_error`] says whether they may be confirmed.
     pub(crate) fn commit(&mut self) {
         self.keys.end_request();
+        self.keys.flush_log();
         // The shard of a change may be stored and closed already.
         self.pubsub.watchers.wake(self.keys.changes_mut());
         if !self.waits.behind.is_empty() && self.waits.update_received(self.keys.foreign_events()) {

@@ -12,6 +12,7 @@
 mod accesses;
 mod blob;
 pub(crate) mod changes;
+pub(crate) mod coalescing;
 pub(crate) mod database;
 pub(crate) mod entry;
 pub(crate) mod events;
@@ -52,6 +53,7 @@ use crate::config::Policy;
 use crate::error::{Cause, Error};
 use crate::keyspace::accesses::Accesses;
 use crate::keyspace::changes::Changes;
+use crate::keyspace::coalescing::Coalescing;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{
     Added, Blob, Collections, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete,
@@ -133,6 +135,7 @@ pub(crate) struct Keyspace {
     /// The shards to which the present request has written, with the positions of their logs before.
     written: SmallVec<[(usize, u64); 2]>,
     rewrites: BTreeMap<usize, Rewrites>,
+    coalescing: Coalescing,
 }
 
 /// The additional work of eviction and of the purge in this iteration. With fixed steps, clients would outrun them.
@@ -199,6 +202,7 @@ impl Keyspace {
             merging: None,
             written: SmallVec::new(),
             rewrites: BTreeMap::new(),
+            coalescing: Coalescing::default(),
         }
     }
 
@@ -325,6 +329,7 @@ impl Keyspace {
     /// Returns a shard, to write to it.
     fn writer_of(&mut self, shard: usize) -> &mut Replica<Keys> {
         self.changed(shard);
+        self.flush_for_large_write();
         // If the disk was reset, the next dots under the old id name other events already.
         if self.unconfirmed.remove(shard) {
             self.all[shard].renew_at_next_write();
@@ -347,6 +352,7 @@ impl Keyspace {
             self.all[shard].combine_since(position);
             self.review_backlog(shard);
         }
+        self.flush_full_delta();
         self.pack_batch();
     }
 
@@ -508,7 +514,7 @@ impl Keyspace {
         let was_absent = self.events.is_enabled(b'n') && !self.has(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key).is_some() || self.is_flushed(key);
         let may_defer = !is_hidden && !matches!(self.deferral, Deferral::Refused);
-        let written = self.writer_of(shard).try_edit_at(now, |keys| {
+        let written = self.edit_shard(shard, |keys| {
             let entry = &mut keys.entry(key.into());
             let before = deadline_of(view(entry));
             let was_stream = view(entry).stream().is_some();
@@ -534,14 +540,14 @@ impl Keyspace {
             let ends_stream = was_stream && (is_new || view(entry).stream().is_none());
             Ok((before, deadline_of(view(entry)), ends_stream, began))
         });
-        let events = written.as_ref().map_or(0, |commit| commit.events().dot_count() as usize);
+        let events = written.as_ref().map_or(0, |(_, events)| *events);
         self.pace.written += events;
         // A request that has changed nothing must not abort the transactions that watch the key.
         if events > 0 {
             self.record_write(key);
             self.changes.end_absence(key);
         }
-        match written.map(|commit| commit.value) {
+        match written.map(|(value, _)| value) {
             Ok((before, after, ends_stream, began)) => {
                 began.into_iter().for_each(|began| self.pack_later(key, began));
                 if ends_stream {
@@ -632,10 +638,14 @@ impl Keyspace {
     /// Removes a value, whether it is visible or not.
     fn erase(&mut self, key: &[u8]) {
         self.finish_merging(key);
-        let (shard, now) = (self.of(key), self.now);
+        let shard = self.of(key);
         self.hidden.remove(key);
         self.changes.add(key);
-        self.writer_of(shard).edit_at(now, |keys| delete(&mut keys.entry(key.into())));
+        let erased = self.edit_shard(shard, |keys| {
+            delete(&mut keys.entry(key.into()));
+            Ok::<(), Infallible>(())
+        });
+        erased.unwrap_or_else(|refused| panic!("{refused}"));
         self.index(shard, key);
         self.signal_ready(key);
     }

@@ -330,6 +330,8 @@ impl Cluster {
             return self.disconnect(connection);
         };
         self.links.is_surveyed &= root != CLUSTER;
+        // The link would do this too, and the writes would count as the peer's.
+        keys.flush_log();
         let (before, weight) = (keys.watch(root), keys.log_weight());
         let replica = keys.replica_mut(root);
         let handled = match frame {

@@ -53,6 +53,9 @@ impl Keyspace {
         if self.logs.is_none() {
             return;
         }
+        // Compaction drops only the values that later entries of the log replace.
+        self.coalesce(false);
+        self.flush_log();
         let at = self.of(key);
         let shard = &mut self.all[at];
         let rewrites = self.rewrites.entry(at).or_insert_with(|| Rewrites::new(shard));

@@ -230,7 +230,8 @@ impl Keyspace {
 
     /// Returns the size of all writes that were ever logged. It counts against both bounds of the log.
     pub(crate) fn log_weight(&self) -> u64 {
-        self.all.iter().map(|keys| keys.logged_bytes() + keys.log_position() * BYTES_PER_ENTRY).sum()
+        let writes = self.all.iter().map(Replica::log_position).sum::<u64>() + self.coalescing.joined;
+        self.logged_bytes() + writes * BYTES_PER_ENTRY
     }
 
     /// Returns the [weight](Self::log_weight) of the writes that a step of a peer's transfer permits. A slice takes

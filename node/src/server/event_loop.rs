@@ -37,7 +37,7 @@ use crate::tls::Tls;
 /// The maximum number of messages that one iteration handles before its fsync.
 const MAX_BATCH_MESSAGES: usize = 1_024;
 /// The time after which an iteration leaves the remaining messages to the next one.
-const MAX_ITERATION: Duration = Duration::from_millis(20);
+const MAX_ITERATION: Duration = Duration::from_millis(10);
 /// The time for the frames of one link after which the clients are served first.
 const MAX_LINK_TIME: Duration = Duration::from_millis(10);
 /// The delay of a tick from which on it counts as a pause.

@@ -25,8 +25,8 @@ const MAX_SYNC_DELAY: u64 = 50;
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
-/// It is less if the writes are so small that it would have more than this many, since a start replays each.
-const MIN_LOG_WRITES: u64 = 1_000_000;
+/// It is less if the events are so small that it would have more than this many, since a start replays each.
+const MIN_LOG_EVENTS: u64 = 1_000_000;
 
 /// The maximum number of replicas that are asked at a time to begin their snapshots. Some may have other work.
 const MAX_TRIED: usize = 32;
@@ -359,10 +359,10 @@ impl Disk {
             }
             self.sync_at = None;
             if let [only] = keys.shards()
-                && only.log_position() > MIN_LOG_WRITES
+                && only.logged_events() > MIN_LOG_EVENTS
             {
-                let bytes = (only.logged_bytes() / only.log_position()).max(4);
-                folder.set_min_log_bytes(bytes.saturating_mul(MIN_LOG_WRITES).min(MIN_LOG_BYTES));
+                let bytes = (only.logged_bytes() / only.logged_events()).max(4);
+                folder.set_min_log_bytes(bytes.saturating_mul(MIN_LOG_EVENTS).min(MIN_LOG_BYTES));
             }
             SYNCED_AT[0].store(SYNCED_AT[1].swap(clock(), Relaxed), Relaxed);
             while let Some((root, mark)) = self.marks.pop_first() {

@@ -256,7 +256,9 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     }
     let timer = call.clients.statistics.begin(command.name);
     call.db.keys.take_lookup();
+    call.db.keys.coalesce(command.writes_little(call.args));
     let outcome = call.execute(command);
+    call.db.keys.coalesce(false);
     if command.kind == Kind::Read {
         count_reads(call, command);
     }

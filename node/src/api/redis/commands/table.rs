@@ -10,6 +10,7 @@ use crate::cluster::catch_up::Effect;
 use crate::db::Db;
 use crate::db::budget::COPIES;
 use crate::db::request::ShardList;
+use crate::keyspace::coalescing::MAX_COALESCED_BYTES;
 use crate::keyspace::sharding::Sharding;
 
 pub(crate) struct Command {
@@ -192,6 +193,13 @@ impl Command {
 
     pub(super) const fn shards(self, find: fn(Sharding, Args<'_>) -> ShardList) -> Self {
         Command { shards: Some(find), ..self }
+    }
+
+    /// Returns true for a write that adds no more than its arguments, if those are short.
+    pub(super) fn writes_little(&self, args: Args<'_>) -> bool {
+        self.kind == Kind::Write
+            && matches!(self.growth, Growth::Arguments | Growth::Items | Growth::Pairs)
+            && args.iter().map(|arg| arg.len()).sum::<usize>() <= MAX_COALESCED_BYTES
     }
 
     pub(super) const fn resets(self, resets: Resets) -> Self {
