@@ -249,7 +249,7 @@ where
     }
 
     fn index(&mut self, state: &Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
-        self.unsettled.add(state, delta);
+        self.unsettled.add(state, delta, true);
     }
 
     fn prepare(&mut self, state: &mut Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
@@ -257,7 +257,7 @@ where
             self.finish_merge(state);
         }
         self.captures.iter_mut().for_each(|running| running.capture.save(state, delta, false));
-        self.unsettled.add(state, delta);
+        self.unsettled.add(state, delta, false);
         self.merged_keys.extend(delta.change.iter().map(|(key, _)| key.clone()));
     }
 

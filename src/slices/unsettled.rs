@@ -33,8 +33,10 @@ const MAX_STEP: usize = 16;
 
 pub(crate) struct Unsettled<K> {
     places: Index<K>,
-    /// The places of the last deltas, which enter the index if settling may change them.
+    /// The places of the last deltas of other replicas, which enter the index if settling may change them.
     recent: Vec<(K, Place)>,
+    /// The place that the last own write has put into the index, while it is there. A hot counter needs no search.
+    latest: Option<(K, Place)>,
     /// The keys from which the last delta has only removed facts.
     shrunk: Vec<K>,
     /// The events whose places were noted. Those of a joined or recovered state are not.
@@ -52,6 +54,7 @@ impl<K: Ord + Clone> Unsettled<K> {
         Unsettled {
             places: BTreeSet::new(),
             recent: Vec::new(),
+            latest: None,
             shrunk: Vec::new(),
             events: Version::new(),
             due: None,
@@ -64,8 +67,13 @@ impl<K: Ord + Clone> Unsettled<K> {
         self.due.is_some()
     }
 
-    /// Notes the places of a delta. The state has all earlier deltas, and may have this one.
-    pub(crate) fn add<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
+    /// Notes the places of a delta. The state has all earlier deltas, and this one if `is_applied` is true.
+    pub(crate) fn add<S: Columns>(
+        &mut self,
+        state: &Causal<DotMap<K, S>>,
+        delta: &Delta<DotMap<K, S>>,
+        is_applied: bool,
+    ) {
         if !self.shrunk.is_empty() {
             self.drop_removed(state);
         }
@@ -82,9 +90,18 @@ impl<K: Ord + Clone> Unsettled<K> {
             S::find_places(change, &mut found);
             self.credit = self.credit.saturating_add(found.len() * CREDIT);
             while let Some(place) = found.pop() {
+                let is_same = |(other_key, other): &(K, Place)| other_key == key && *other == place;
+                if self.latest.as_ref().is_some_and(is_same) {
+                    continue;
+                }
                 if *is_after_gap.get_or_insert_with(follows_gap) {
                     self.places.insert((key.clone(), place));
-                } else if self.recent.last().is_none_or(|last| (&last.0, &last.1) != (key, &place)) {
+                } else if is_applied {
+                    // The search follows the path of the write, and costs less now than later.
+                    if may_settle(state, key, &place) {
+                        self.places.insert(self.latest.insert((key.clone(), place)).clone());
+                    }
+                } else if !self.recent.last().is_some_and(is_same) {
                     self.recent.push((key.clone(), place));
                 }
             }
@@ -101,16 +118,14 @@ impl<K: Ord + Clone> Unsettled<K> {
     pub(crate) fn index_recent<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>) {
         // The events of a refused delta may come by a join instead.
         self.events = self.events.intersection(state.version());
-        let limits = own_limits();
-        self.places.extend(self.recent.drain(..).filter(|(key, place)| {
-            state.get(key).is_some_and(|child| child.may_settle_place(&mut Input::of(place, &limits)))
-        }));
+        self.places.extend(self.recent.drain(..).filter(|(key, place)| may_settle(state, key, place)));
         self.recent.shrink_to(2 * MAX_RECENT_PLACES);
     }
 
     /// Drops the places of the keys that are gone. While a replica is away nothing is settled, and
     /// short-lived counters would fill the index.
     fn drop_removed<S>(&mut self, state: &DotMap<K, S>) {
+        self.latest = None;
         for key in core::mem::take(&mut self.shrunk).into_iter().filter(|key| state.get(key).is_none()) {
             let own = self.places.range((key.clone(), Place::new())..).take_while(|(other, _)| *other == key);
             let own: Vec<_> = own.take(MAX_DROPPED_PLACES).cloned().collect();
@@ -125,7 +140,7 @@ impl<K: Ord + Clone> Unsettled<K> {
         let is_complete = self.events.covers(&state.horizon().difference(before));
         if is_complete && !self.places.is_empty() {
             self.due = Some((Arc::clone(before), core::mem::take(&mut self.places).into_iter().peekable()));
-            self.credit = 0;
+            (self.credit, self.latest) = (0, None);
         }
         is_complete
     }
@@ -166,6 +181,11 @@ impl<K: Ord + Clone> Unsettled<K> {
     }
 }
 
+/// Returns false if settling cannot change a place as it is now.
+fn may_settle<K: Ord, S: Columns>(state: &DotMap<K, S>, key: &K, place: &Place) -> bool {
+    state.get(key).is_some_and(|child| child.may_settle_place(&mut Input::of(place, &own_limits())))
+}
+
 /// Returns the limits for reading a place, which this replica has written.
 fn own_limits() -> Limits {
     Limits { memory: u64::MAX, ..Limits::default() }
@@ -184,12 +204,11 @@ mod tests {
         for key in 0..100 {
             for _ in 0..2 {
                 let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
-                unsettled.add(replica.state(), &added.delta);
+                unsettled.add(replica.state(), &added.delta, true);
             }
-            unsettled.index_recent(replica.state());
             if key % 50 != 49 {
                 let removed = replica.edit_at(1, |counters| counters.remove(&key));
-                unsettled.add(replica.state(), &removed.delta);
+                unsettled.add(replica.state(), &removed.delta, true);
             }
         }
         assert!(unsettled.places.iter().map(|(key, _)| *key).eq([49, 99]));
@@ -198,13 +217,32 @@ mod tests {
     #[test]
     fn a_counter_enters_the_index_with_its_second_increment() {
         let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
-        let mut unsettled = Unsettled::new();
+        let [mut own, mut received] = [(); 2].map(|()| Unsettled::new());
         for key in (0..100).chain([7, 70]) {
+            let before = replica.state().clone();
             let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
-            unsettled.add(replica.state(), &added.delta);
+            own.add(replica.state(), &added.delta, true);
+            received.add(&before, &added.delta, false);
         }
-        unsettled.index_recent(replica.state());
-        assert!(unsettled.places.iter().map(|(key, _)| *key).eq([7, 70]));
+        received.index_recent(replica.state());
+        for unsettled in [own, received] {
+            assert!(unsettled.places.iter().map(|(key, _)| *key).eq([7, 70]));
+        }
+    }
+
+    #[test]
+    fn a_hot_counter_enters_the_index_again_after_a_settling_and_after_its_removal() {
+        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        replica.use_slices(1 << 10);
+        for round in 0..4 {
+            for is_removal in [false, false, round % 2 == 1, false, false] {
+                replica.edit_at(1, |all| if is_removal { _ = all.remove(&7) } else { all.entry(7).add(1) });
+            }
+            let (mut whole, stable) = (replica.state().clone(), replica.version().clone());
+            assert!(whole.settle(&stable) && replica.settle(&stable));
+            replica.finish_slices();
+            assert_eq!(*replica.state(), whole);
+        }
     }
 
     #[test]
@@ -231,9 +269,9 @@ mod tests {
         let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
         let mut unsettled = Unsettled::new();
         let first = replica.edit_at(1, |counters| counters.entry(7).add(1));
-        unsettled.add(replica.state(), &first.delta);
+        unsettled.add(replica.state(), &first.delta, true);
         let before = replica.state().clone();
-        unsettled.add(&before, &replica.edit_at(1, |counters| counters.entry(7).add(1)).delta);
+        unsettled.add(&before, &replica.edit_at(1, |counters| counters.entry(7).add(1)).delta, false);
         unsettled.index_recent(&before);
         let mut joined = replica.state().clone();
         let horizon = joined.advance_horizon(replica.version()).unwrap();
