@@ -25,7 +25,7 @@
 //! | [`Codec`] | `encode`, `decode`, `encode_to`, `decode_from`, `encoded_len`, `digest` |
 //! | [`Element`] | keys and values of your own types; [`element!`](crate::element) implements it |
 //! | [`Columns`] | stores; `#[derive(Codec)]` inside [`record!`](crate::record) implements it for records |
-//! | [`Pack`] | stores that a large map keeps as bytes, in a [`Packed`] |
+//! | [`Pack`] | stores that a large map keeps as bytes, in a [`Packed`] or a [`PackedMap`] |
 //!
 //! The [guide](crate::guide::format) describes the format.
 //!
@@ -58,6 +58,8 @@ mod output;
 mod pack;
 #[cfg(feature = "std")]
 mod packed;
+#[cfg(feature = "std")]
+mod packed_map;
 #[doc(hidden)]
 pub mod places;
 mod plain;
@@ -66,7 +68,7 @@ pub mod range;
 #[doc(hidden)]
 pub mod record;
 mod roots;
-#[cfg_attr(not(feature = "std"), allow(dead_code, reason = "only `Packed` has rows"))]
+#[cfg_attr(not(feature = "std"), allow(dead_code, reason = "only packed values have rows"))]
 mod rows;
 mod seq;
 pub(crate) mod shape;
@@ -93,6 +95,8 @@ pub use input::Input;
 pub use output::Output;
 #[cfg(feature = "std")]
 pub use packed::{Pack, Packed};
+#[cfg(feature = "std")]
+pub use packed_map::{PackedMap, PackedValue};
 #[doc(hidden)]
 pub use rows::{RowReader, RowWriter};
 pub use shape::Shape;

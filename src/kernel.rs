@@ -70,7 +70,7 @@ mod settling;
 mod small_map;
 mod token;
 mod transaction;
-mod unwinding;
+pub(crate) mod unwinding;
 pub(crate) mod versioned;
 
 use alloc::borrow::Cow;

@@ -91,6 +91,22 @@ impl<K, V> SortedMap<K, V> {
         IntoEntries::new(self.root)
     }
 
+    /// Returns the entries at some indices. A range that ends before its start has none.
+    pub(crate) fn at(&self, indices: Range<usize>) -> Entries<'_, K, V> {
+        Entries::new(&self.root, indices.start..indices.end.max(indices.start))
+    }
+
+    /// Inserts an entry at the index where its key belongs, without comparing any.
+    #[cfg(feature = "std")]
+    pub(crate) fn insert_at(&mut self, index: usize, key: K, value: V) {
+        self.root.insert(self.root.path_to_gap(index), (key, value));
+    }
+
+    #[cfg(feature = "std")]
+    pub(crate) fn remove_at(&mut self, index: usize) -> (K, V) {
+        self.root.remove(self.root.path_to(index))
+    }
+
     /// Calls `visit` for each entry, in order.
     pub(crate) fn for_each_mut(&mut self, mut visit: impl FnMut(&K, &mut V)) {
         self.root.for_each_mut(&mut visit);
@@ -191,6 +207,13 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
+        self.at(self.indices_of(&range))
+    }
+
+    pub(crate) fn indices_of<Q: Ord + ?Sized>(&self, range: &impl RangeBounds<Q>) -> Range<usize>
+    where
+        K: Borrow<Q>,
+    {
         let before = |key: &Q| self.partition_point(|other| other.borrow() < key);
         let through = |key: &Q| self.partition_point(|other| other.borrow() <= key);
         let start = match range.start_bound() {
@@ -203,7 +226,7 @@ impl<K: Ord, V> SortedMap<K, V> {
             Bound::Excluded(key) => before(key),
             Bound::Unbounded => self.len(),
         };
-        Entries::new(&self.root, start..end.max(start))
+        start..end
     }
 }
 

@@ -24,7 +24,7 @@ use crate::kernel::{
     Selection, Settled, Settling, Translation,
 };
 
-/// A store that can be [`Packed`].
+/// A store that can be [`Packed`], or a value of a [`PackedMap`](super::PackedMap).
 pub trait Pack: Columns {
     /// Returns true if this value should be packed. Each use of a packed value decodes all of it, so
     /// it should be small.
@@ -172,7 +172,7 @@ impl<S: Pack> Packed<S> {
 
 #[inline(never)]
 fn unpack<S: Columns>(row: &[u8]) -> S {
-    rows::read(row).expect("keys and values can read what they have written")
+    rows::read_after(0, row).expect("keys and values can read what they have written")
 }
 
 /// Calls `compare` with the contents.

@@ -11,6 +11,7 @@
 //! A sequence or a tree cannot be cut like this: see [`Columns::has_ranges`].
 
 use alloc::vec::Vec;
+use core::borrow::Borrow;
 use core::ops::Bound;
 
 use super::output::Drain;
@@ -142,7 +143,7 @@ impl<'a> Changing<'a> {
         matches!(self.rule, Rule::Settle(_))
     }
 
-    fn only_adds(&self) -> bool {
+    pub(super) fn only_adds(&self) -> bool {
         matches!(self.rule, Rule::Add)
     }
 }
@@ -227,11 +228,22 @@ pub(super) fn copy_map<K: Element + Ord + Clone, S: Columns>(
     if map.is_empty() {
         return DotMap::default();
     }
-    let (is_root, [first, last]) = (core::mem::take(&mut walk.is_root), range.bounds::<K>());
-    let mut copies = Vec::new();
-    for (key, child) in
-        map.children.range((first.as_ref().map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded))
-    {
+    let bounds = range.bounds::<K>();
+    let entries =
+        map.children.range((bounds[0].as_ref().map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded));
+    copy_entries(entries, &bounds, range, walk)
+}
+
+/// Copies the entries of a map, which begin at the first of the [bounds](Range::bounds).
+pub(super) fn copy_entries<K: Element + Ord + Clone, S: Columns>(
+    entries: impl Iterator<Item = (impl Borrow<K>, impl Borrow<S>)>,
+    [first, last]: &[Option<K>; 2],
+    range: Range<'_>,
+    walk: &mut Copying<'_>,
+) -> DotMap<K, S> {
+    let (is_root, mut copies) = (core::mem::take(&mut walk.is_root), Vec::new());
+    for (key, child) in entries {
+        let (key, child) = (key.borrow(), child.borrow());
         let Some(range) = range.child(key, first.as_ref(), last.as_ref()) else { break };
         let copy = child.copy_range(range, walk);
         if !copy.is_empty() {

@@ -31,6 +31,15 @@ pub struct RowWriter {
     last_tag: u64,
     facts: usize,
     may_settle: bool,
+    /// True if the values are left out.
+    is_dry: bool,
+}
+
+impl RowWriter {
+    fn new(bytes: Vec<u8>, last_tag: u64) -> Self {
+        let out = Output { base: Some(time::ALONE), ..Output::after(bytes) };
+        RowWriter { out, last_tag, facts: 0, may_settle: false, is_dry: false }
+    }
 }
 
 /// The input of a row.
@@ -42,19 +51,36 @@ pub struct RowReader<'a> {
 
 /// Returns the row of a store that [has ranges](Columns::has_ranges).
 pub(super) fn write<S: Columns>(store: &S, is_flagged: bool) -> Box<[u8]> {
-    let out = Output { base: Some(time::ALONE), ..Output::after(Vec::with_capacity(256)) };
-    let mut writer = RowWriter { out, last_tag: 0, facts: 0, may_settle: false };
+    let mut writer = RowWriter::new(Vec::with_capacity(256), 0);
     store.write_row(&mut writer);
     writer.out.number(u8::from(writer.may_settle) * MAY_SETTLE + u8::from(is_flagged) * FLAGGED);
     // Allocators do not shrink a small block, so the bytes are copied.
     writer.out.finish()[..].into()
 }
 
-pub(super) fn read<S: Columns>(row: &[u8]) -> Result<S, DecodeError> {
+/// Replaces `row` with one that follows a tag, and has no last byte. Returns its last tag, and true if
+/// settling may change it.
+pub(super) fn write_after<S: Columns>(last_tag: u64, store: &S, row: &mut Vec<u8>) -> (u64, bool) {
+    row.clear();
+    let mut writer = RowWriter::new(core::mem::take(row), last_tag);
+    store.write_row(&mut writer);
+    *row = writer.out.finish();
+    (writer.last_tag, writer.may_settle)
+}
+
+/// Reads a row that follows a tag. One that stands alone follows 0.
+pub(super) fn read_after<S: Columns>(last_tag: u64, row: &[u8]) -> Result<S, DecodeError> {
     let limits = Limits { replicas: usize::MAX, depth: u32::MAX, memory: u64::MAX, ..Limits::DEFAULT };
-    let mut reader = RowReader { input: Input::of(row, &limits), last_tag: 0 };
+    let mut reader = RowReader { input: Input::of(row, &limits), last_tag };
     reader.input.base = Some(time::ALONE);
     S::read_row(&mut reader)
+}
+
+/// Returns true if settling may change a store. It copies no values.
+pub(super) fn may_settle<S: Columns>(store: &S) -> bool {
+    let mut writer = RowWriter { is_dry: true, ..RowWriter::new(Vec::new(), 0) };
+    store.write_row(&mut writer);
+    writer.may_settle
 }
 
 pub(super) fn has(row: &[u8], bit: u8) -> bool {
@@ -63,6 +89,9 @@ pub(super) fn has(row: &[u8], bit: u8) -> bool {
 
 pub(super) fn write_dots<V: Element>(dots: &Dots<V>, writer: &mut RowWriter) {
     writer.facts += dots.len();
+    if writer.is_dry {
+        return;
+    }
     writer.out.count(dots.len());
     for (tag, value) in dots.facts.iter() {
         writer.out.signed(tag.bits().wrapping_sub(writer.last_tag).cast_signed());

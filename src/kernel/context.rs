@@ -196,6 +196,11 @@ impl<'a> Selection<'a> {
         self.events
     }
 
+    #[cfg(feature = "std")]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.events.is_some_and(|(_, events)| events.is_empty())
+    }
+
     pub(super) fn is_undone(&self) -> bool {
         self.is_undone
     }

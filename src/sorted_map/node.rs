@@ -242,6 +242,19 @@ impl<K, V> Node<K, V> {
         Path { at: index, ..path }
     }
 
+    /// Returns the path to the gap after a number of entries.
+    #[cfg(feature = "std")]
+    pub(super) fn path_to_gap(&self, mut index: usize) -> Path {
+        let (mut node, mut path) = (self, Path::default());
+        while let Node::Branch(len, branch) = node {
+            let child;
+            (child, index) = branch.locate(index, *len);
+            path.push(child);
+            node = &branch.children[child];
+        }
+        Path { at: index, ..path }
+    }
+
     /// Returns consecutive entries that include the one with an index, and its index among them.
     pub(super) fn run_around(&self, mut index: usize) -> (&[(K, V)], usize) {
         let mut node = self;

@@ -25,6 +25,7 @@ mod listed;
 mod marks;
 mod moves;
 mod packed;
+mod packed_map;
 mod pitfalls;
 mod reading;
 mod record;

@@ -1,6 +1,6 @@
 //! Replicas in records and folders.
 
-use rejoin::codec::{Pack, Packed};
+use rejoin::codec::{Pack, Packed, PackedMap};
 use rejoin::kernel::DotMap;
 use rejoin::persist::folder::{Durability, Folder, Keep};
 use rejoin::persist::{History, Recovery};
@@ -63,11 +63,31 @@ fn pack(order: &[u64], place: fn(u64) -> u64) {
     });
 }
 
+/// Writes, reads and removes the entries of a log in some order.
+fn pack_log(order: &[u64]) {
+    let mut log = writer::<PackedMap<u64, Shelf>>(0);
+    times(order, |n| log.edit_at(0, |log| log.entry(n).books.insert(n)));
+    times(order, |n| {
+        let shelf = log.get(&n).expect("a shelf");
+        (shelf.is_packed(), shelf.peek().books.len(), format!("{shelf:?}"))
+    });
+    times(order, |n| (log.range(n..).next().is_some(), log.partition_point(|key| *key < n)));
+    measured(|| {
+        (log.state().clone() == *log.state(), format!("{:?}", log.state()), log.len(), log.is_empty())
+    });
+    times(order, |n| log.edit_at(0, |log| log.remove(&n)));
+}
+
 const PACKED: &str = "Replica::pack, Packed::get peek is_packed is_flagged clone eq fmt";
 
 pub const ROWS: &[Row] = &[
     row(PACKED, "n small values", |order| pack(order, |n| n)),
     row(PACKED, "a value with n members", |order| pack(order, |_| 0)),
+    row(
+        "PackedMap::len is_empty get range partition_point entry remove clone eq fmt, PackedValue::peek is_packed clone fmt",
+        "n small values",
+        pack_log,
+    ),
     row(
         "Replica::unstored stored, Recovery::new trusting replay number state resume resume_with_ids renew renew_with_ids fmt",
         "n records",
