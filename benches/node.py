@@ -381,6 +381,7 @@ def types():
             ("`XRANGE` of 100", "XRANGE jobs - + COUNT 100", 8),
             ("`XREADGROUP`", "XREADGROUP GROUP g c COUNT 1 STREAMS jobs >", 1),
             ("`XACK`", "XACK jobs g #", 1),
+            ("`XDEL`", "XDEL jobs #", 8),
             ("`PFADD`, one key", "PFADD seen #", 1),
             ("`PFADD`, many keys", "PFADD seen:# #", 1),
             ("`PFCOUNT`", "PFCOUNT seen", 1),
@@ -408,6 +409,11 @@ def scripts():
             contest.benchmark(name, command, 32_000, 16, 1.25, 1_000)
 
 
+def random_entries(count):
+    """Returns requests for entries whose values do not compress."""
+    return b"".join(encode("XADD", "s", "*", "name", random.randbytes(len(TEXT)), "number", n) for n in range(count))
+
+
 def memory():
     count = KEYS // 5
     for name, templates, goal in (
@@ -424,12 +430,13 @@ def memory():
         ("a member of a large sorted set", ["ZADD z # member:#"], 1.2),
         ("an item of a large list", ["RPUSH l item:#"], 3),
         ("an entry of a stream", [f"XADD s * name {TEXT} number #"], 1.5),
+        ("the same with a random text", [random_entries(count)], 1.5),
         ("a HyperLogLog of three", ["PFADD key:# a b #"], 1.5),
         ("a position", ["GEOADD g 5.# 45.# #"], 1.5),
     ):
         with Contest("memory") as contest:
             before = [side[0].memory() for side in contest.sides]
-            contest.load(b"".join(numbered(template, count) for template in templates))
+            contest.load(b"".join(it if isinstance(it, bytes) else numbered(it, count) for it in templates))
             time.sleep(0.3)
             grown = [(side[0].memory() - bytes_) / count for side, bytes_ in zip(contest.sides, before)]
             add_row("memory", name, grown, "B", goal)

@@ -91,7 +91,7 @@ impl Slice {
                 break;
             }
             self.add(&entry.id.to_bits().to_le_bytes());
-            entry.fields.take(MAX_ITEMS).for_each(|text| self.add(text));
+            entry.body.peek().fields().take(MAX_ITEMS).for_each(|text| self.add(text));
         }
     }
 

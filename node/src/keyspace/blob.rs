@@ -45,7 +45,7 @@ struct Shared {
 }
 
 /// The length from which on clones share their bytes. That takes 40 bytes, and a second allocation.
-const MIN_SHARED_BYTES: usize = 512;
+pub(super) const MIN_SHARED_BYTES: usize = 512;
 
 impl<const SHORT: usize> Bytes<SHORT> {
     /// The empty string, which is also the least one.

@@ -4,7 +4,7 @@
 //! the last one, and so do all requests for the key. The range is fixed by its first and last member, since other
 //! nodes change the indexes meanwhile. Members that they add or change stay.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::{Deref, Range, RangeInclusive};
 
 use rejoin::{DotStore, Replica, Version};
 
@@ -85,14 +85,11 @@ impl Trimmed {
             }
             Trimmed::Entries(range) => {
                 let stream = view.stream()?;
-                let entries =
-                    stream.range(range.start().0..=range.end().0, false).map(|it| (it.id, it.writer));
-                let size = |(id, writer): (Id, NodeId)| {
-                    unchanged.has(|| stream.logs.get(&writer)?.get(&id)).then_some(0)
-                };
+                let entries = stream.range(range.start().0..=range.end().0, false);
+                let entries = entries
+                    .map(|it| (unchanged.has(|| Some(it.body.peek())).then_some(0), (it.id, it.writer)));
                 let mut taken = Vec::new();
-                let next =
-                    take_part(entries.filter(|it| range.contains(it)).map(|it| (size(it), it)), &mut taken);
+                let next = take_part(entries.filter(|(_, it)| range.contains(it)), &mut taken);
                 part.stream.extend(taken.into_iter().map(|(id, writer)| Part::Entry(writer, id)));
                 next.map(|next| Trimmed::Entries(next..=*range.end()))
             }
@@ -121,8 +118,9 @@ struct Unchanged<'a> {
 }
 
 impl Unchanged<'_> {
-    fn has<'a, S: DotStore + 'a>(self, member: impl FnOnce() -> Option<&'a S>) -> bool {
-        self.seen.is_none_or(|seen| member().is_some_and(|member| seen.covers(&self.shard.token_of(member))))
+    fn has<M: Deref<Target: DotStore>>(self, member: impl FnOnce() -> Option<M>) -> bool {
+        self.seen
+            .is_none_or(|seen| member().is_some_and(|member| seen.covers(&self.shard.token_of(&*member))))
     }
 }
 

@@ -116,9 +116,8 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
         let events = history.blame(|keys| more(keys, key)?.list.get(place));
         add(dots(events), format!("item {}", shown(item.get().map_or(&b""[..], |item| item))));
     }
-    for StreamEntry { id, writer, .. } in value.view().stream().into_iter().flat_map(Stream::iter) {
-        let events = history.blame(|keys| entry(keys, key)?.view().stream()?.logs.get(&writer)?.get(&id));
-        add(dots(events), format!("entry {id}"));
+    for StreamEntry { id, body, .. } in value.view().stream().into_iter().flat_map(Stream::iter) {
+        add(keys.token_of(&*body.peek()).dots().collect(), format!("entry {id}"));
     }
     Ok(Some(all.iter().map(Written::line).collect()))
 }

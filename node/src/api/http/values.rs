@@ -113,7 +113,7 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
             // A name may occur several times in an entry, so names and values alternate in an array.
             let id = entry.id.to_string();
             fits(id.len()).then_some(())?;
-            Some((id, raw(array(entry.fields.map(|text| fitting(text, fits)))?)))
+            Some((id, raw(array(entry.body.peek().fields().map(|text| fitting(text, fits)))?)))
         })),
         Kind::Sorted => object(
             view.sorted()?

@@ -16,11 +16,12 @@ mod id;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeInclusive;
 
+use rejoin::codec::{PackedMap, PackedValue};
 use rejoin::kernel::{DotMap, Handle, Newtype};
 use rejoin::{Highest, MvRegister, OrSet, element, record};
 use smallvec::SmallVec;
 
-pub(crate) use self::fields::Fields;
+pub(crate) use self::fields::{Body, Fields};
 pub(crate) use self::id::Id;
 use crate::keyspace::blob::Blob;
 use crate::keyspace::members::NodeId;
@@ -34,8 +35,8 @@ record! {
         /// The last id of each writer, and the number of entries that it has added. The stream exists as
         /// long as there is one. Writes to groups leave them alone, so a concurrent `DEL` wins over these.
         pub(crate) heads: DotMap<NodeId, Highest<Mark>>,
-        /// The entries of each writer, with their [`Fields`].
-        pub(crate) logs: DotMap<NodeId, DotMap<Id, MvRegister<Blob>>>,
+        /// The entries of each writer, with their [`Fields`]. Blocks of them share the names of these.
+        pub(crate) logs: DotMap<NodeId, PackedMap<Id, Body>>,
         /// The greatest id that `XDEL` has removed.
         pub(crate) max_deleted: Highest<Id>,
         pub(crate) groups: DotMap<Blob, Group>,
@@ -83,7 +84,7 @@ element! {
 pub(crate) struct StreamEntry<'a> {
     pub(crate) id: Id,
     pub(crate) writer: NodeId,
-    pub(crate) fields: Fields<'a>,
+    pub(crate) body: PackedValue<'a, Body>,
 }
 
 /// An entry that was delivered, and is not acknowledged yet.
@@ -186,7 +187,7 @@ impl Stream {
     }
 
     pub(crate) fn count_before(&self, id: Id) -> usize {
-        self.logs.iter().map(|(_, log)| log.range::<Id>(..id).len()).sum()
+        self.logs.iter().map(|(_, log)| log.partition_point(|other| *other < id)).sum()
     }
 
     /// Returns the entry at an index, by a binary search for its id.
@@ -200,11 +201,15 @@ impl Stream {
 
     /// Returns the entries that a group has not delivered yet.
     pub(crate) fn undelivered<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = StreamEntry<'a>> {
-        self.merged(move |writer| group.undelivered_of(writer), false)
+        self.merged(move |writer| (Excluded(group.last_delivered_of(writer)), Unbounded), false)
     }
 
     pub(crate) fn undelivered_len(&self, group: &Group) -> usize {
-        self.logs.iter().map(|(writer, log)| log.range::<Id>(group.undelivered_of(*writer)).len()).sum()
+        let undelivered = |(writer, log): (&NodeId, &PackedMap<Id, Body>)| {
+            let last = group.last_delivered_of(*writer);
+            log.len() - log.partition_point(|id| *id <= last)
+        };
+        self.logs.iter().map(undelivered).sum()
     }
 
     pub(crate) fn group(&self, name: &[u8]) -> Option<&Group> {
@@ -247,7 +252,7 @@ impl Stream {
                 group.owners.iter().map(|(_, name)| name).chain(group.consumers.iter().map(|(name, _)| name));
             names.chain([name]).map(|name| name.len())
         });
-        self.iter().map(|entry| entry.fields.size()).chain(groups)
+        self.iter().map(|entry| entry.body.peek().block().len()).chain(groups)
     }
 
     pub(crate) fn contents(&self) -> Contents {
@@ -267,7 +272,10 @@ impl Stream {
         };
         Contents {
             heads: marks(&self.heads).collect(),
-            entries: self.iter().map(|entry| (entry.writer, entry.id, entry.fields.0.into())).collect(),
+            entries: self
+                .iter()
+                .map(|entry| (entry.writer, entry.id, entry.body.peek().block().clone()))
+                .collect(),
             max_deleted: self.summary().max_deleted,
             groups: self.all_groups().map(group).collect(),
         }
@@ -280,15 +288,10 @@ impl Stream {
         is_reversed: bool,
     ) -> impl Iterator<Item = StreamEntry<'_>> {
         let logs = self.logs.iter().map(|(&writer, log)| {
-            let mut entries = log.range::<Id>(range(writer));
+            let mut entries = log.range(range(writer));
             let entries =
                 std::iter::from_fn(move || if is_reversed { entries.next_back() } else { entries.next() });
-            let entries = entries.map(move |(&id, blocks)| StreamEntry {
-                id,
-                writer,
-                fields: blocks.values().next().map_or(Fields(&[]), |block| Fields(block)),
-            });
-            entries.peekable()
+            entries.map(move |(&id, body)| StreamEntry { id, writer, body }).peekable()
         });
         let mut logs: SmallVec<[_; 1]> = logs.collect();
         std::iter::from_fn(move || {
@@ -361,9 +364,9 @@ impl Group {
         current.map(|(_, mark)| *mark)
     }
 
-    fn undelivered_of(&self, writer: NodeId) -> (Bound<Id>, Bound<Id>) {
+    fn last_delivered_of(&self, writer: NodeId) -> Id {
         let cursors = self.cursors.get(&writer).into_iter().flat_map(|cursor| self.current(cursor));
-        (Excluded(cursors.fold(self.start(), Mark::max).id), Unbounded)
+        cursors.fold(self.start(), Mark::max).id
     }
 }
 
@@ -480,7 +483,7 @@ pub(crate) fn remove(stream: &mut Handle<'_, Stream>, part: &Part) {
 pub(crate) fn fill(stream: &mut Handle<'_, Stream>, contents: Contents) {
     contents.heads.into_iter().for_each(|(writer, head)| stream.heads.entry(writer).offer(head));
     for (writer, id, fields) in contents.entries {
-        stream.logs.entry(writer).entry(id).set(fields);
+        stream.logs.entry(writer).entry(id).inner().write(fields);
     }
     stream.max_deleted.offer(contents.max_deleted);
     for GroupContents { name, start, cursors, consumers } in contents.groups {

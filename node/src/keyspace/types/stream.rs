@@ -45,7 +45,7 @@ impl Keyspace {
     /// Adds an entry whose id is greater than the last one. Creates the stream if there is none.
     pub(crate) fn add_entry(&mut self, key: &[u8], writer: NodeId, id: Id, fields: &[&[u8]]) {
         self.update_stream(key, |stream| {
-            stream.logs.entry(writer).entry(id).set(Fields::pack(fields));
+            stream.logs.entry(writer).entry(id).inner().write(Fields::pack(fields));
             let mut head = stream.heads.entry(writer);
             let added = head.get().and_then(|head| head.count).unwrap_or_default();
             head.offer(Mark { id, count: Some(added.saturating_add(1)) });

@@ -111,8 +111,9 @@ impl Reply {
     fn entry(&mut self, entry: StreamEntry<'_>) {
         self.list(2);
         self.id(entry.id);
-        self.list(entry.fields.count());
-        entry.fields.for_each(|text| self.bulk(text));
+        let body = entry.body.peek();
+        self.list(body.fields().count());
+        body.fields().for_each(|text| self.bulk(text));
     }
 
     fn entries<'a>(&mut self, entries: impl Iterator<Item = StreamEntry<'a>>) {
@@ -247,8 +248,9 @@ impl Options {
         let default_limit = if max_entries == 0 { 10_000 } else { max_entries.min(10_000) * 100 };
         let count = count.min(self.limit.map_or(default_limit, unless_zero));
         // The second entry stands for all. Redis leaves out its names if they are those of the first one.
-        let mut entries = stream.iter().map(|entry| entry.fields);
-        let (first, second) = (entries.next().unwrap_or_default(), entries.next().unwrap_or_default());
+        let mut entries = stream.iter().map(|entry| entry.body.peek());
+        let bodies = [(); 2].map(|()| entries.next().unwrap_or_default());
+        let [first, second] = bodies.each_ref().map(|body| body.fields());
         let has_same_names = first.step_by(2).eq(second.step_by(2));
         let texts = second.skip(has_same_names.into()).step_by(1 + usize::from(has_same_names));
         let size = ENTRY_HEADER_BYTES + texts.map(|text| text.len() + TEXT_HEADER_BYTES).sum::<usize>();

@@ -1,10 +1,59 @@
 //! The fields of an entry of a stream, in one block: each name and each value follows its length (LEB128).
 
-use crate::keyspace::blob::Blob;
+use rejoin::codec::Pack;
+use rejoin::kernel::{Dots, Newtype};
+use rejoin::observe::{Comparison, Diff, Observe};
+
+use crate::keyspace::blob::{Blob, MIN_SHARED_BYTES};
+
+/// The block of an entry. It has several only if nodes have copied its stream concurrently.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Body(Dots<Blob>);
+
+impl Body {
+    pub(crate) fn fields(&self) -> Fields<'_> {
+        Fields(self.block())
+    }
+
+    pub(super) fn block(&self) -> &Blob {
+        static EMPTY: Blob = Blob::EMPTY;
+        self.0.values().next().unwrap_or(&EMPTY)
+    }
+}
+
+impl Pack for Body {
+    fn is_worth_packing(&self) -> bool {
+        self.0.values().all(|block| block.len() < MIN_SHARED_BYTES)
+    }
+}
+
+impl Newtype for Body {
+    type Inner = Dots<Blob>;
+
+    fn inner(&self) -> &Self::Inner {
+        &self.0
+    }
+
+    fn inner_mut(&mut self) -> &mut Self::Inner {
+        &mut self.0
+    }
+
+    fn into_inner(self) -> Self::Inner {
+        self.0
+    }
+}
+
+impl Observe for Body {
+    type Diff = Diff<Dots<Blob>>;
+
+    fn diff(body: Comparison<'_, Self>) -> Self::Diff {
+        Dots::diff(body.inner())
+    }
+}
 
 /// The remaining names and values, alternating.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Fields<'a>(pub(super) &'a [u8]);
+pub(crate) struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
     pub(crate) fn pack<T: AsRef<[u8]>>(texts: &[T]) -> Blob {
@@ -21,10 +70,6 @@ impl Fields<'_> {
             bytes.extend_from_slice(text.as_ref());
         }
         bytes.into()
-    }
-
-    pub(crate) fn size(self) -> usize {
-        self.0.len()
     }
 }
 

@@ -93,11 +93,12 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
 fn write_block(out: &mut Vec<u8>, entries: &[StreamEntry<'_>]) {
     let (base, mut block) = (entries[0].id, Listpack::default());
     [entries.len() as u64, 0, 0, 0].into_iter().for_each(|number| block.number(number));
-    for StreamEntry { id, fields, .. } in entries {
-        let pairs = fields.count() / 2;
+    for StreamEntry { id, body, .. } in entries {
+        let body = body.peek();
+        let pairs = body.fields().count() / 2;
         let head = [0, id.ms - base.ms, id.seq.wrapping_sub(base.seq), pairs as u64];
         head.into_iter().for_each(|number| block.number(number));
-        fields.take(2 * pairs).for_each(|text| block.text(text));
+        body.fields().take(2 * pairs).for_each(|text| block.text(text));
         block.number((2 * pairs + head.len()) as u64);
     }
     put(out, &base.to_bits().to_be_bytes());
