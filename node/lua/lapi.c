@@ -1099,6 +1099,13 @@ LUA_API void lua_freeze (lua_State *L, int idx, int frozen) {
 }
 
 
+/* rejoin: exempts a C function from the call hook */
+LUA_API void lua_unhook (lua_State *L, int idx) {
+  StkId o = index2adr(L, idx);
+  if (iscfunction(o)) clvalue(o)->c.hooked = 0;
+}
+
+
 static int nothing (lua_State *L) {
   UNUSED(L);
   return 0;

@@ -444,14 +444,37 @@ static int luaB_newproxy (lua_State *L) {
 }
 
 
-/* rejoin: freeze(flag, tables...). The sandbox keeps this function to itself. */
+/* rejoin: freeze(table). The sandbox keeps this function and the next from scripts. */
 static int luaB_freeze (lua_State *L) {
-  int i;
-  for (i = 2; i <= lua_gettop(L); i++) {
-    luaL_checktype(L, i, LUA_TTABLE);
-    lua_freeze(L, i, lua_toboolean(L, 1));
-  }
+  luaL_checktype(L, 1, LUA_TTABLE);
+  lua_freeze(L, 1, 1);
   return 0;
+}
+
+
+static void setfrozen (lua_State *L, int table, const char *name, int value) {
+  lua_freeze(L, table, 0);
+  lua_pushvalue(L, value);
+  lua_setfield(L, table, name);
+  lua_freeze(L, table, 1);
+}
+
+
+/* rejoin: run(keys, args, call, handler, script) sets `KEYS', `ARGV' and
+   `redis.call', and does what `xpcall' does. Without a script it only sets them. */
+static int luaB_run (lua_State *L) {
+  lua_settop(L, 5);
+  lua_getglobal(L, "redis");
+  luaL_checktype(L, 6, LUA_TTABLE);
+  setfrozen(L, LUA_GLOBALSINDEX, "KEYS", 1);
+  setfrozen(L, LUA_GLOBALSINDEX, "ARGV", 2);
+  setfrozen(L, 6, "call", 3);
+  lua_pop(L, 1);
+  if (lua_isnil(L, 5)) return 0;
+  lua_unhook(L, 3);  /* it reads the clock itself */
+  lua_pushboolean(L, lua_pcall(L, 0, 1, 4) == 0);
+  lua_insert(L, -2);
+  return 2;
 }
 
 
@@ -641,6 +664,9 @@ static void base_open (lua_State *L) {
   lua_setglobal(L, "_G");
   /* open lib into global table */
   luaL_register(L, "_G", base_funcs);
+  lua_pushcfunction(L, luaB_run);  /* rejoin */
+  lua_unhook(L, -1);
+  lua_setglobal(L, "run");
   lua_pushliteral(L, LUA_VERSION);
   lua_setglobal(L, "_VERSION");  /* set global _VERSION */
   /* `ipairs' and `pairs' need auxiliary functions as upvalues */

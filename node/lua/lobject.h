@@ -294,6 +294,7 @@ typedef struct UpVal {
 
 typedef struct CClosure {
   ClosureHeader;
+  lu_byte hooked;  /* rejoin: 0 if a call of it needs no hook */
   lua_CFunction f;
   TValue upvalue[1];
 } CClosure;

@@ -344,6 +344,7 @@ LUA_API int lua_gethookcount (lua_State *L);
 
 /* rejoin */
 LUA_API void lua_freeze (lua_State *L, int idx, int frozen);
+LUA_API void  (lua_unhook) (lua_State *L, int idx);
 LUA_API void lua_spend (lua_State *L, size_t steps);
 
 

@@ -40,6 +40,7 @@ pub(super) use self::scan::Cursors;
 pub(super) use self::streams::StreamWait;
 pub(super) use self::table::{Command, Flags};
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
@@ -389,7 +390,9 @@ impl Call<'_> {
     fn word(&self, at: usize) -> String {
         let word = self.args.get(at).copied().unwrap_or_default();
         // The strict check is several times faster.
-        str::from_utf8(word).map_or_else(|_| String::from_utf8_lossy(word).to_lowercase(), str::to_lowercase)
+        str::from_utf8(word)
+            .map_or_else(|_| String::from_utf8_lossy(word), Cow::Borrowed)
+            .to_ascii_lowercase()
     }
 }
 

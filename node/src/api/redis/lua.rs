@@ -49,14 +49,13 @@ pub(super) type Host<'a> = &'a mut dyn FnMut(&[&[u8]], &mut Reply) -> Result<(),
 
 pub(super) struct Interpreter {
     lua: Lua,
-    /// Sets `KEYS`, `ARGV` and `redis.call`.
-    bind: Function,
+    /// Sets `KEYS`, `ARGV` and `redis.call`, and calls a script with an error handler: see `lbaselib.c`.
+    run: Function,
     /// The first argument by which `redis.pcall` marks its call. No script can reach it.
     protected: Value,
     /// Returns an error as a script sees it.
     caught: Function,
-    /// The functions of Lua, without the wrappers of the sandbox.
-    xpcall: Function,
+    /// The function of Lua, without the wrapper of the sandbox.
     loadstring: Function,
     /// The error handler, which records the line of an error.
     locate: Function,
@@ -83,11 +82,11 @@ impl Interpreter {
         for open in [base::open, bit::open, cjson::open, cmsgpack::open, structs::open] {
             open(&lua)?;
         }
-        let (xpcall, loadstring) = (lua.globals().get("xpcall")?, lua.globals().get("loadstring")?);
+        let (run, loadstring) = (lua.globals().get("run")?, lua.globals().get("loadstring")?);
         let sandbox = lua.load(include_str!("lua/sandbox.lua")).set_name("=sandbox");
         let (protected, garbage) = (Value::Table(lua.create_table()?), Cell::new(0));
         let caught = lua.create_function(move |lua, error| caught(lua, error, &garbage))?;
-        let bind = sandbox.call((&caught, &protected))?;
+        sandbox.call::<()>((&caught, &protected))?;
         let locate = lua.create_function(|lua, error: Value| {
             let line_at = |level| {
                 let line = lua.inspect_stack(level, |frame| {
@@ -103,7 +102,7 @@ impl Interpreter {
         // Coroutines inherit a global hook.
         let triggers = HookTriggers::ON_CALLS.every_nth_instruction(HOOK_PERIOD);
         lua.set_global_hook(triggers, |lua, _| Run::check(lua).map(|()| VmState::Continue))?;
-        Ok(Interpreter { lua, bind, protected, caught, xpcall, loadstring, locate })
+        Ok(Interpreter { lua, run, protected, caught, loadstring, locate })
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -156,6 +155,8 @@ impl Interpreter {
         let bytes = keys.iter().chain(args).map(|word| word.len() + 2).sum();
         let outcome = lua.scope(|scope| {
             let call = scope.create_function(|lua, mut args: MultiValue| {
+                // This is cheaper than the hook, from which it is exempt.
+                Run::check(lua)?;
                 let is_protected = args.front() == Some(&self.protected);
                 if is_protected {
                     args.pop_front();
@@ -166,9 +167,9 @@ impl Interpreter {
                 })
             })?;
             self.limited(limits, || {
-                converting(lua, bytes, || self.bind.call::<()>((list(keys)?, list(args)?, call)))?;
+                let (keys, args) = converting(lua, bytes, || Ok((list(keys)?, list(args)?)))?;
                 let (has_returned, value): (bool, Value) =
-                    self.xpcall.call((&script.function, &self.locate))?;
+                    self.run.call((keys, args, call, &self.locate, &script.function))?;
                 if has_returned && reported(&value).is_none() {
                     // This allocates nothing in Lua but the names of fields.
                     converting(lua, 0, || resp::answer(lua, &value, reply))?;
@@ -195,7 +196,7 @@ impl Interpreter {
         while (max_bytes..before).contains(&self.used_bytes()) {
             before = self.used_bytes();
             self.lua.expire_registry_values();
-            _ = self.bind.call::<()>(()).and_then(|()| self.lua.gc_collect());
+            _ = self.run.call::<()>(()).and_then(|()| self.lua.gc_collect());
         }
     }
 

@@ -73,12 +73,7 @@ setmetatable(_G, {
   end,
 })
 for _, value in pairs(_G) do
-  if type(value) == "table" then freeze(true, value) end
+  if type(value) == "table" then freeze(value) end
 end
-freeze(true, getmetatable(_G), getmetatable(""))
-
-return function(keys, args, call)
-  freeze(false, _G, redis)
-  KEYS, ARGV, redis.call = keys, args, call
-  freeze(true, _G, redis)
-end
+freeze(getmetatable(_G))
+freeze(getmetatable(""))
