@@ -219,7 +219,7 @@ fn start_objects(
             listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener))
         });
         let listener = listener.map_err(|error| ServeError::listen(port, error))?;
-        tasks.spawn(http::serve(listener, routes, peers.tls.clone(), max, true));
+        tasks.spawn(http::serve(listener, http::with_permits(routes), peers.tls.clone(), max, true));
         info!(port, "listening for S3 clients");
     }
     Ok(Some(objects))

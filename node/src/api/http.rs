@@ -55,15 +55,17 @@ use axum::Router;
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures_util::FutureExt;
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::accept::Spare;
+#[cfg(feature = "s3")]
+pub(crate) use self::accept::with_permits;
+use self::accept::{Connection, Routes, route};
 pub(crate) use self::accept::{MAX_CONNECTIONS, drain, is_stopping, serve};
 pub(crate) use self::error::ApiError;
 pub(crate) use self::nodes::Demo;
@@ -165,6 +167,10 @@ impl Node {
         if self.is_strong { group.handle.clone() } else { peers.handle.clone() }
     }
 
+    fn is_full(&self, class: Class) -> bool {
+        self.peers.read().unwrap_or_else(PoisonError::into_inner).0.handle.is_full(class)
+    }
+
     async fn object_status(&self) -> Option<objects::ObjectStatus> {
         Some(self.objects.as_ref()?.status().await)
     }
@@ -213,7 +219,7 @@ fn documented_routes() -> OpenApiRouter<Node> {
         .routes(routes!(openapi::serve))
 }
 
-pub(crate) fn routes(node: Node) -> Router {
+pub(crate) fn routes(node: Node) -> Routes {
     let mut router = Router::from(documented_routes())
         // `{*key}` does not match the empty key.
         .route("/v1/keys/", get(keys::read).put(keys::change).delete(keys::change))
@@ -226,42 +232,45 @@ pub(crate) fn routes(node: Node) -> Router {
         // A node of a real store has no such route.
         router = router.merge(demo.routes());
     }
-    router
+    let router = router
         .fallback(async || ApiError::no_such_address())
         .method_not_allowed_fallback(async || ApiError::wrong_method("a method that /openapi.json lists"))
-        .layer(from_fn_with_state(node.clone(), admit))
-        .with_state(node)
+        .with_state(node.clone());
+    Arc::new(move |request, connection| admit(node.clone(), &router, request, connection).boxed())
 }
 
-/// Checks a request, runs it and counts its answer. This is one layer, since each one copies the request
-/// and allocates several times.
-async fn admit(
-    State(node): State<Node>,
-    Extension(visitor): Extension<Visitor>,
+/// Checks a request, runs it and counts its answer. As a layer of the router, this would copy the request and
+/// allocate several times.
+fn admit(
+    node: Node,
+    router: &Router,
     request: Request,
-    next: Next,
-) -> Response {
-    let begun = Instant::now();
-    let mut answer = match guard::guard(&node, &visitor, &request).and_then(|()| shed(&node, &request)) {
-        Ok(()) => next.run(request).await,
-        Err(error) => error.into_response(),
+    connection: &Connection,
+) -> impl Future<Output = Response> + use<> {
+    let (begun, visitor) = (Instant::now(), connection.visitor.clone());
+    let admitted = guard::guard(&node, &visitor, &request).and_then(|()| shed(&node, &request, connection));
+    let answer = match admitted {
+        Ok(()) => route(router.clone(), request).left_future(),
+        Err(error) => std::future::ready(error.into_response()).right_future(),
     };
-    // Otherwise the timeout for strangers could cut off a later health check. A link has set the
-    // header itself.
-    if !visitor.is_authenticated() {
-        answer.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
-    }
-    node.latency.observe(begun.elapsed(), 1);
-    // A status can be as high as 999, and only the first five digits are counted.
-    if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
-        count.fetch_add(1, Ordering::Relaxed);
-    }
-    answer
+    answer.map(move |mut answer| {
+        // Otherwise the timeout for strangers could cut off a later health check. A link has set the
+        // header itself.
+        if !visitor.is_authenticated() {
+            answer.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+        }
+        node.latency.observe(begun.elapsed(), 1);
+        // A status can be as high as 999, and only the first five digits are counted.
+        if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        answer
+    })
 }
 
 /// Refuses a request at once if the lane of its class is full, or if it is from a client and has taken
 /// a spare connection.
-fn shed(node: &Node, request: &Request) -> Result<(), ApiError> {
+fn shed(node: &Node, request: &Request, connection: &Connection) -> Result<(), ApiError> {
     let class = match request.uri().path() {
         // A supervisor must not restart a node because it is busy.
         "/health/live" => None,
@@ -271,10 +280,10 @@ fn shed(node: &Node, request: &Request) -> Result<(), ApiError> {
         PATH => Some(Class::Peers),
         _ => Some(Class::Clients),
     };
-    if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
+    if matches!(class, Some(Class::Clients)) && connection.is_spare {
         return Err(ApiError::too_many_connections());
     }
-    if class.is_some_and(|class| node.handle().of(class).is_full()) {
+    if class.is_some_and(|class| node.is_full(class)) {
         return Err(ApiError::busy("too many requests wait for this node"));
     }
     Ok(())

@@ -129,9 +129,9 @@ impl Handle {
         Handle { messages: self.classes[class as usize].clone(), ..self.clone() }
     }
 
-    /// Returns true if another message would have to wait for room in the lane.
-    pub(crate) fn is_full(&self) -> bool {
-        self.messages.capacity() == 0
+    /// Returns true if another message would have to wait for room in the lane of a class.
+    pub(crate) fn is_full(&self, class: Class) -> bool {
+        self.classes[class as usize].capacity() == 0
     }
 
     /// Runs `work` on the data, and returns its result. If it writes, that is on the disk then.

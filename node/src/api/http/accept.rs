@@ -1,5 +1,6 @@
 //! The connections of HTTP clients: their number, their timeouts, and TLS.
 
+use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, LazyLock};
@@ -7,6 +8,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use hyper::server::conn::http1::Builder;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -50,9 +56,29 @@ static HANDSHAKES: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
 /// True once the process stops. Each connection that it waits for has a receiver.
 static STOPPING: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
-/// Marks a request on a connection beyond the limit. The connection ends after it.
-#[derive(Clone, Copy)]
-pub(super) struct Spare;
+/// Answers the requests of a port. Each has its [`Visitor`] as an extension.
+pub(crate) type Routes = Arc<dyn Fn(Request, &Connection) -> BoxFuture<'static, Response> + Send + Sync>;
+
+pub(crate) struct Connection {
+    pub(super) visitor: Visitor,
+    #[cfg_attr(not(any(test, feature = "s3")), expect(dead_code, reason = "only S3 has permits"))]
+    permit: ConnectionPermit,
+    /// True if it is beyond the limit. It ends after one request.
+    pub(super) is_spare: bool,
+}
+
+/// Returns routes whose requests also have the permit of their connection.
+#[cfg(any(test, feature = "s3"))]
+pub(crate) fn with_permits(router: Router) -> Routes {
+    Arc::new(move |mut request, connection| {
+        request.extensions_mut().insert(connection.permit.clone());
+        route(router.clone(), request).boxed()
+    })
+}
+
+pub(super) fn route(router: Router, request: Request) -> impl Future<Output = Response> {
+    TowerToHyperService::new(router).call(request).map(|Ok(answer)| answer)
+}
 
 /// Returns an error, written by hand since no request was read. The connection ends after it.
 fn last(status: &str, error: &ApiError) -> String {
@@ -64,7 +90,7 @@ fn last(status: &str, error: &ApiError) -> String {
 /// Answers the requests of all connections. With a password, each begins as a stranger.
 pub(crate) async fn serve(
     listener: TcpListener,
-    routes: Router,
+    routes: Routes,
     tls: Arc<Tls>,
     max: usize,
     has_password: bool,
@@ -127,18 +153,14 @@ fn max_wait(is_spare: bool) -> Duration {
 /// Answers the requests of a connection.
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    routes: Router,
+    routes: Routes,
     is_spare: bool,
     visitor: &Visitor,
 ) {
-    let (routes, permit) = (TowerToHyperService::new(routes), ConnectionPermit::default());
+    let about = Connection { visitor: visitor.clone(), permit: ConnectionPermit::default(), is_spare };
     let service = service_fn(|mut request: hyper::Request<_>| {
         request.extensions_mut().insert(visitor.clone());
-        request.extensions_mut().insert(permit.clone());
-        if is_spare {
-            request.extensions_mut().insert(Spare);
-        }
-        routes.call(request)
+        routes(request.map(Body::new), &about).map(Ok::<_, Infallible>)
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(max_wait(is_spare)).keep_alive(!is_spare);
@@ -321,7 +343,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (routes, tls) = (Router::new().route("/", get(|| async { "here" })), Tls::new(&Serve::default()));
-        tokio::spawn(serve(listener, routes, Arc::new(tls.unwrap()), 1, false));
+        tokio::spawn(serve(listener, with_permits(routes), Arc::new(tls.unwrap()), 1, false));
         let ask = async |stream: &mut TcpStream| {
             stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
             let mut answer = vec![0; 500];

@@ -24,12 +24,18 @@ const MAX_BODY_BYTES: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the rest of a refused body is read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The size of the pieces in which a large answer is sent.
+const CHUNK_BYTES: usize = 1 << 16;
 /// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
 const MAX_DEPTH: usize = 100;
 
 /// Returns the body of an answer, with its length. It keeps a lease until it is sent.
 pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
-    answer_in_parts(vec![value])
+    if value.len() <= CHUNK_BYTES {
+        ([(CONTENT_LENGTH, value.len())], value.into())
+    } else {
+        answer_in_parts(vec![value])
+    }
 }
 
 /// Does the same for a JSON array or object, without copying its items. They are put between `start`
@@ -42,17 +48,15 @@ pub(super) fn joined(start: &str, items: impl IntoIterator<Item = String>, end: 
 }
 
 fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
-    const CHUNK: usize = 1 << 16;
-
     let len = parts.iter().map(Vec::len).sum();
     let length = [(CONTENT_LENGTH, len)];
-    if len <= CHUNK {
+    if len <= CHUNK_BYTES {
         return (length, parts.concat().into());
     }
     let mut lease = Lease::default();
     lease.set(len);
     let chunks = parts.into_iter().map(Bytes::from).flat_map(|part| {
-        (0..part.len()).step_by(CHUNK).map(move |at| part.slice(at..part.len().min(at + CHUNK)))
+        (0..part.len()).step_by(CHUNK_BYTES).map(move |at| part.slice(at..part.len().min(at + CHUNK_BYTES)))
     });
     // The stream owns the lease, and is dropped when the answer is sent or the client has left.
     let chunks = stream::unfold((chunks, lease), async |(mut rest, lease)| {

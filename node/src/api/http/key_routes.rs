@@ -3,20 +3,19 @@
 //! documentation.
 
 use axum::extract::{Request, State};
-use axum::handler::Handler;
-use axum::response::Response;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::openapi::{At, Expires, IfMatch, Limit, Order, Quorum, Scalar, Score};
-use super::{Node, keys};
+use super::request_parts::RequestParts;
+use super::{Answer, Node, keys};
 
 macro_rules! handlers {
     ($($(#[$attribute:meta])* $name:ident;)*) => {
         $(
             $(#[$attribute])*
-            async fn $name(State(node): State<Node>, request: Request) -> Response {
-                keys::change.call(request, node).await
+            fn $name(node: State<Node>, parts: RequestParts, request: Request) -> impl Future<Output = Answer> {
+                keys::change(node, parts, request)
             }
         )*
 

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request as HttpRequest, State};
 use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use rejoin::kernel::Newtype;
 use rejoin::{Replica, Version};
 use serde::{Deserialize, Serialize};
@@ -268,13 +268,13 @@ fn byte_of(char: char) -> Option<u8> {
         ("Rejoin-Siblings", description = "The number of concurrent values, if there are several. The `ETag` covers all.")),
     content((serde_json::Value = "application/json"), ("application/octet-stream")),
 )))]
-pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
+pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request: HttpRequest) -> Answer {
     const BYTES: &str = "application/octet-stream";
 
     let [key] = parts.names()?;
     // A header with several types, as browsers send it, requests none of them in particular.
-    let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
-    let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
+    let [wants_bytes, wants_json] =
+        [BYTES, "application/json"].map(|kind| request.headers().get(ACCEPT).is_some_and(|it| it == kind));
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
@@ -297,26 +297,24 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
     let (length, body) = answer(value);
-    let siblings = (texts > 1).then(|| [(SIBLINGS, HeaderValue::from(texts))]);
-    Ok((token, [(ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))], siblings, length, INERT, body)
-        .into_response())
+    // A map that begins empty would grow twice.
+    let (mut answer, mut headers) = (Response::new(body), HeaderMap::with_capacity(8));
+    headers.extend([token.header(), (ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))]);
+    headers.extend((texts > 1).then(|| (SIBLINGS, texts.into())));
+    headers.extend(length.map(|(name, len)| (name, len.into())).into_iter().chain(INERT));
+    *answer.headers_mut() = headers;
+    Ok(answer)
 }
 
 /// Executes a request for a key or a part of it.
-pub(super) async fn change(
-    State(node): State<Node>,
-    method: Method,
-    parts: RequestParts,
-    headers: HeaderMap,
-    body: Body,
-) -> Answer {
+pub(super) async fn change(State(node): State<Node>, parts: RequestParts, request: HttpRequest) -> Answer {
+    let (Parts { method, headers, .. }, body) = request.into_parts();
     // A body in another request is ignored.
     let has_body = [Method::PUT, Method::POST].contains(&method);
     let mut lease = Lease::default();
     let content = if has_body { Some(content(&headers, body, &mut lease).await?) } else { None };
     let request = Request::new(method.as_str(), parts.path(), &parts.params, parts.over.clone(), content)?;
     let (shard, is_value) = (node.shard_of(request.key()), parts.path().starts_with("/v1/keys/"));
-    let name = parts.names::<1>()?;
     let parts = parts.with([request]);
     let (requests, keeps_siblings) = (parts.requests.clone(), parts.over.is_some());
     let work = move |db: &mut Db| {
@@ -325,7 +323,7 @@ pub(super) async fn change(
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((
             outcomes.pop().flatten(),
-            is_value.then(|| tag(&db.keys.short_token(&name[0]).difference(&unread))),
+            is_value.then(|| tag(&db.keys.short_token(requests[0].key()).difference(&unread))),
             lease,
         ))
     };

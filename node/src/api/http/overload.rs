@@ -53,7 +53,7 @@ async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
         (node.handle(), oneshot::channel::<()>(), oneshot::channel());
     handle.run(move |_| (stall.send(()), gate.blocking_recv())).now_or_never();
     stalled.await.unwrap();
-    while !handle.is_full() {
+    while !handle.is_full(Class::Clients) {
         unconstrained(handle.run(|_| ())).now_or_never();
     }
     let others = async {

@@ -68,7 +68,7 @@ impl SessionToken {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(64);
         for (root, writers) in &self.0 {
             put_number(&mut bytes, *root as u64);
             put_number(&mut bytes, writers.len() as u64);
