@@ -43,6 +43,7 @@ use self::hyperloglog::Register;
 pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
 use self::pages::{MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
+pub(crate) use self::parts::Part;
 use self::parts::Parts;
 use self::registers::{Registers, Sketch};
 pub(crate) use self::sorted::Sorted;
@@ -713,12 +714,12 @@ pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
     entry.extras.edit(|extras| extras.expires_at.set(deadline));
 }
 
-/// Adds an integer or a decimal number. The other one is 0.
-pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
+/// Adds an integer or a decimal number.
+pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>) {
     if whole != 0 {
         added.whole.add(whole);
     }
-    if part != 0.0 {
+    if let Some(part) = part {
         added.parts.edit(|parts| Parts::add(parts, part));
     }
 }

@@ -11,6 +11,7 @@
 //!
 //! The last name in a path may contain slashes. In an earlier name, a slash is written as `%2F`.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use axum::http::StatusCode;
@@ -104,7 +105,7 @@ impl Request {
     ) -> Result<Self, ApiError> {
         let resource = path.strip_prefix("/v1/").and_then(|path| path.split('/').next()).unwrap_or_default();
         // These have no parts, so everything after their name is the key.
-        let parts = names::<2>(path).ok().filter(|_| !["keys", "count", "lists"].contains(&resource));
+        let parts = if ["keys", "count", "lists"].contains(&resource) { None } else { names(path).ok() };
         let has_part = parts.is_some();
         let [key, part] = parts.map_or_else(|| names(path).map(|[key]| [key, Vec::new()]), Ok)?;
         let limit = params.limit.map_or(usize::MAX, |limit| limit.max(1));
@@ -205,11 +206,14 @@ pub(super) fn execute(
     // values that the earlier ones will have left, and only then is anything written.
     let mut checked = Checked { db, values: HashMap::new(), written: HashSet::new() };
     for (at, request) in requests.iter().enumerate() {
-        let outcome = checked.check(request);
-        outcome.map_err(|error| {
+        let value = checked.check(request).map_err(|error| {
             // Only a batch needs the number of the wrong request.
             if requests.len() > 1 { error.in_place(&format!("request {}", at + 1)) } else { error }
         })?;
+        if at + 1 < requests.len() {
+            checked.values.insert(&request.key, value);
+            checked.written.extend(request.act.is_write().then_some(&request.key[..]));
+        }
     }
     // A read that finds no memory must not stop the writes after it.
     db.stats.commands += requests.len() as u64;
@@ -229,9 +233,9 @@ pub(super) fn execute(
 /// The values that the keys will have after the requests that were checked so far.
 struct Checked<'a> {
     db: &'a Db,
-    values: HashMap<Vec<u8>, Option<Found>>,
+    values: HashMap<&'a [u8], Option<Found>>,
     /// The keys that these requests write to. No token from before the batch covers that.
-    written: HashSet<Vec<u8>>,
+    written: HashSet<&'a [u8]>,
 }
 
 #[derive(Clone)]
@@ -258,8 +262,9 @@ impl Checked<'_> {
         text.or_else(|| view.kind().map(Found::Other))
     }
 
-    fn check(&mut self, request: &Request) -> Result<(), ApiError> {
-        let value = match &request.act {
+    /// Returns the value that a request will leave.
+    fn check(&self, request: &Request) -> Result<Option<Found>, ApiError> {
+        Ok(match &request.act {
             Act::Put(text, over) => {
                 self.check_token(&request.key, over.as_ref())?;
                 Some(Found::text(&text.bytes))
@@ -281,10 +286,7 @@ impl Checked<'_> {
                 (Some(Found::Other(kind)), _) if kind == act.kind() => Some(Found::Other(kind)),
                 _ => return Err(Error::WrongType.into()),
             },
-        };
-        self.values.insert(request.key.clone(), value);
-        self.written.extend(request.act.is_write().then(|| request.key.clone()));
-        Ok(())
+        })
     }
 
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
@@ -311,13 +313,13 @@ fn sum(text: &[u8], by: &[u8]) -> Result<Vec<u8>, Error> {
         let sum = integer(text).ok_or(Error::NotInteger)?.checked_add(by).ok_or(Error::Overflow)?;
         return Ok(sum.to_string().into());
     }
-    let (old, by) = float(text).zip(float(by)).ok_or(Error::NotNumber)?;
-    if !(old + by).is_finite() {
+    let rounded = float(text).zip(float(by)).map(|(old, by)| old + by).ok_or(Error::NotNumber)?;
+    if !rounded.is_finite() {
         return Err(Error::NotFinite);
     }
     // The sum of decimal numbers is exact, and a float may round it to an integer.
-    let exact = Decimal::parse(text).zip(Decimal::of(by)).and_then(|(old, by)| old.checked_add(by));
-    Ok(exact.map_or_else(|| format!("{:e}", old + by), |sum| sum.to_string()).into())
+    let exact = Decimal::parse(text).zip(Decimal::parse(by)).and_then(|(old, by)| old.checked_add(by));
+    Ok(exact.map_or_else(|| format!("{rounded:e}"), |sum| sum.to_string()).into())
 }
 
 impl Request {
@@ -386,10 +388,7 @@ impl Request {
             Act::Increment(by) => {
                 return Ok(Some(match integer(by) {
                     Some(by) => keys.increment(key, by)?.to_string(),
-                    None => {
-                        String::from_utf8_lossy(&keys.increment_float(key, float(by).unwrap_or_default())?)
-                            .into()
-                    }
+                    None => String::from_utf8_lossy(&keys.increment_float(key, by)?).into(),
                 }));
             }
             Act::IncrementScore(by) => {
@@ -464,7 +463,7 @@ pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], ApiError
     for name in &mut names {
         let part = parts.next().ok_or_else(ApiError::no_such_address)?;
         // Keys are bytes, so the decoded name need not be UTF-8.
-        *name = percent_decode_str(part).collect();
+        *name = Cow::from(percent_decode_str(part)).into_owned();
         check(name)?;
     }
     // The first name is that of a key.

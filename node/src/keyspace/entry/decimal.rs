@@ -20,7 +20,7 @@ impl Decimal {
     }
 
     /// Returns the shortest decimal number that is read as this float; `None` if it is too large.
-    /// Digits after the 17th decimal place are dropped.
+    /// It is rounded to 17 decimal places.
     pub(crate) fn of(float: f64) -> Option<Self> {
         // A number below 10²⁰ fits in an `i128` together with its 17 decimal places, and so does
         // the sum of a few.
@@ -46,14 +46,18 @@ impl Decimal {
         Some(str::from_utf8(text).ok().and_then(Decimal::of_digits).unwrap_or(rounded))
     }
 
-    /// Reads a number; `None` if it has an exponent.
+    /// Reads the text of a finite float; `None` if its exponent is too long.
     fn of_digits(text: &str) -> Option<Self> {
-        let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-        let digits = Some(part).filter(|part| part.bytes().all(|byte| byte.is_ascii_digit()))?.bytes();
-        let places = digits.chain(iter::repeat(b'0')).take(PLACES);
-        let part = places.fold(0, |part, digit| 10 * part + i128::from(digit - b'0'));
-        let whole = whole.parse::<i128>().ok()?.checked_mul(ONE)?;
-        whole.checked_add(if text.starts_with('-') { -part } else { part }).map(Decimal)
+        let (number, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let unsigned = number.trim_start_matches(['-', '+']);
+        let (whole, part) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        // One more digit decides the rounding.
+        let len = (whole.len() + PLACES + 1).saturating_add_signed(power.parse::<i8>().ok()?.into());
+        let mut digits = whole.bytes().chain(part.bytes()).chain(iter::repeat(b'0')).take(len);
+        let tenths =
+            digits.try_fold(0, |sum: i128, digit| sum.checked_mul(10)?.checked_add((digit - b'0').into()))?;
+        let size = tenths.checked_add(5)? / 10;
+        Some(Decimal(if text.starts_with('-') { -size } else { size }))
     }
 
     pub(crate) fn checked_add(self, other: Self) -> Option<Self> {
@@ -159,6 +163,12 @@ impl Sum {
     }
 }
 
+impl From<Decimal> for Sum {
+    fn from(Decimal(total): Decimal) -> Self {
+        Sum { total, ..Sum::default() }
+    }
+}
+
 impl FromIterator<f64> for Sum {
     fn from_iter<I: IntoIterator<Item = f64>>(numbers: I) -> Self {
         let mut sum = Sum::default();
@@ -177,7 +187,7 @@ pub(crate) fn is_fine(number: f64) -> bool {
 }
 
 /// Rounds a number to the places of a [`Decimal`], as Redis does with the sums in strings and hashes.
-pub(crate) fn coarse(number: f64) -> f64 {
+pub(super) fn coarse(number: f64) -> f64 {
     if is_fine(number) { format!("{number:.PLACES$}").parse().unwrap_or_default() } else { number }
 }
 

@@ -6,7 +6,7 @@ use rejoin::kernel::{Applying, Dots, DotsChange, EditContext, Newtype, Settled, 
 use rejoin::observe::{Comparison, Diff, Observe};
 use rejoin::{DotStore, Edit, Total, element};
 
-use super::decimal::Sum;
+use super::decimal::{Decimal, Sum, coarse, float};
 
 /// The fewest numbers whose sum is kept. Adding up fewer is as fast.
 const MIN_SUMMED: usize = 4;
@@ -15,12 +15,27 @@ element! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) enum Part {
         Number(Total<f64>) = 0,
-        /// Settled increments whose sum has more digits than a float.
+        /// An increment, or the sum of settled ones, with more digits than a float.
         Sum(Box<Sum>) = 1,
     }
 }
 
 impl Part {
+    /// Returns an increment; `None` if it is 0.
+    pub(crate) fn new(number: f64) -> Option<Self> {
+        (number != 0.0).then(|| Part::Number(Total::new(number)))
+    }
+
+    /// Does the same for the increment of a string, with all digits up to the 17th decimal place.
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
+        let number = coarse(float(text)?);
+        let long = Some(text).filter(|text| text.len() > f64::DIGITS as usize).and_then(Decimal::parse);
+        match long.filter(|exact| Decimal::of(number) != Some(*exact)) {
+            Some(exact) => Some(Part::Sum(Box::new(exact.into()))),
+            None => Part::new(number),
+        }
+    }
+
     fn of(sum: Sum) -> Self {
         let number = sum.rounded();
         if Sum::from_iter([number]) == sum {
@@ -63,10 +78,10 @@ impl Parts {
         Sum::clone(self.kept().get_or_insert_with(|| Box::new(compute())))
     }
 
-    pub(super) fn add(parts: &mut Edit<'_, Parts>, number: f64) {
+    pub(super) fn add(parts: &mut Edit<'_, Parts>, part: Part) {
         let mut sum = parts.kept().take();
-        parts.inner().add(Part::Number(Total::new(number)));
-        sum.iter_mut().for_each(|sum| sum.add(number));
+        sum.iter_mut().for_each(|sum| part.add_to(sum));
+        parts.inner().add(part);
         *parts.kept() = sum;
     }
 
@@ -146,7 +161,7 @@ mod tests {
             let (mut parts, mut sum) = (Replica::<Parts>::new(), Sum::default());
             for step in 1..=1_000 {
                 let number = random.f64() * random.choice(scales).unwrap();
-                parts.edit(|parts| Parts::add(parts, number));
+                parts.edit(|parts| Parts::add(parts, Part::new(number).unwrap()));
                 sum.add(number);
                 if step % 100 == 0 {
                     parts.settle(&parts.version().clone());

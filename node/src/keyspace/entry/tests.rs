@@ -43,12 +43,12 @@ fn a_text_keeps_its_expiry_and_its_form() {
 fn a_number_that_is_set_while_another_node_adds_counts_both() {
     let mut keys = two();
     keys[0].edit_at(1, |keys| {
-        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 1, 0.0)))
+        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 1, None)))
     });
     merge(&mut keys);
     keys[0].edit_at(2, |keys| write(keys, b"n", |entry| set(entry, StringValue::new(&b"100"[..], NEVER))));
     keys[1].edit_at(2, |keys| {
-        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 5, 0.5)))
+        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 5, Part::new(0.5))))
     });
     merge(&mut keys);
     assert_eq!(keys.each_ref().map(|keys| get(keys, b"n")), ["105.5", "105.5"]);

@@ -10,8 +10,8 @@ use std::borrow::Cow;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal::{coarse, float, respelled};
-use crate::keyspace::entry::{Entry, Kind, NEVER, StringValue, View, add, rewrite, set};
+use crate::keyspace::entry::decimal::{float, respelled};
+use crate::keyspace::entry::{Entry, Kind, NEVER, Part, StringValue, View, add, rewrite, set};
 
 impl Keyspace {
     /// Adds an integer. Returns the sum.
@@ -22,19 +22,22 @@ impl Keyspace {
         }
         let sum = old.map_or(Some(0), View::whole).ok_or(Error::NotInteger)?.checked_add(by);
         let sum = sum.ok_or(Error::Overflow)?;
-        self.add_to_string(key, (by, 0.0), old.is_none());
+        self.add_to_string(key, (by, None), old.is_none());
         self.notify(b'$', "incrby", key);
         Ok(sum)
     }
 
     /// Adds a decimal number. Returns the sum, which is exact where a float would be rounded.
-    pub(crate) fn increment_float(&mut self, key: &[u8], by: f64) -> Result<Cow<'_, [u8]>, Error> {
+    pub(crate) fn increment_float(&mut self, key: &[u8], by: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
         let old = self.text(key)?;
-        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::NotNumber)? + by).is_finite() {
+        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::NotNumber)?
+            + float(by).ok_or(Error::NotNumber)?)
+        .is_finite()
+        {
             return Err(Error::NotFinite);
         }
-        let (by, is_new) = (coarse(by), old.is_none());
-        match old.filter(|_| by == 0.0).and_then(|old| respelled(&old)) {
+        let (by, is_new) = (Part::parse(by), old.is_none());
+        match old.filter(|_| by.is_none()).and_then(|old| respelled(&old)) {
             Some(text) => self.write(key, |entry| rewrite(entry, text.into_bytes())),
             None => self.add_to_string(key, (0, by), is_new),
         }
@@ -42,9 +45,9 @@ impl Keyspace {
         Ok(self.text(key)?.unwrap_or_default())
     }
 
-    fn add_to_string(&mut self, key: &[u8], (whole, part): (i64, f64), is_new: bool) {
+    fn add_to_string(&mut self, key: &[u8], (whole, part): (i64, Option<Part>), is_new: bool) {
         self.update(key, |entry| {
-            if whole != 0 || part != 0.0 {
+            if whole != 0 || part.is_some() {
                 entry.extras.edit(|extras| add(&mut extras.added, whole, part));
             } else if is_new {
                 // Adding 0 creates no event, but must create the key.

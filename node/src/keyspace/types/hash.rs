@@ -10,8 +10,8 @@ use std::borrow::Cow;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal::{coarse, float, integer, respelled};
-use crate::keyspace::entry::{Field, add, set_field};
+use crate::keyspace::entry::decimal::{float, integer, respelled};
+use crate::keyspace::entry::{Field, Part, add, set_field};
 
 impl Keyspace {
     /// Returns the value of a field.
@@ -49,7 +49,7 @@ impl Keyspace {
         let old = self.field(key, field)?;
         let sum = old.as_deref().map_or(Some(0), integer).ok_or(Error::FieldNotInteger)?.checked_add(by);
         let sum = sum.ok_or(Error::Overflow)?;
-        self.add_to_field(key, field, (by, 0.0), old.is_none());
+        self.add_to_field(key, field, (by, None), old.is_none());
         self.notify(b'h', "hincrby", key);
         Ok(sum)
     }
@@ -59,14 +59,17 @@ impl Keyspace {
         &mut self,
         key: &[u8],
         field: &[u8],
-        by: f64,
+        by: &[u8],
     ) -> Result<Cow<'_, [u8]>, Error> {
         let old = self.field(key, field)?;
-        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::FieldNotNumber)? + by).is_finite() {
+        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::FieldNotNumber)?
+            + float(by).ok_or(Error::NotNumber)?)
+        .is_finite()
+        {
             return Err(Error::NotFinite);
         }
-        let (by, is_new) = (coarse(by), old.is_none());
-        match old.filter(|_| by == 0.0).and_then(|old| respelled(&old)) {
+        let (by, is_new) = (Part::parse(by), old.is_none());
+        match old.filter(|_| by.is_none()).and_then(|old| respelled(&old)) {
             Some(text) => {
                 self.update_members(key, |more| set_field(&mut more.hash, field, text.into_bytes()))
             }
@@ -76,9 +79,9 @@ impl Keyspace {
         Ok(self.field(key, field)?.unwrap_or_default())
     }
 
-    fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
+    fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, Option<Part>), is_new: bool) {
         self.update_members(key, |more| {
-            if whole != 0 || part != 0.0 {
+            if whole != 0 || part.is_some() {
                 more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
             } else if is_new {
                 // Adding 0 creates no event, but must create the field.

@@ -14,7 +14,7 @@ use rejoin::kernel::DotMap;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::text_of;
-use crate::keyspace::entry::{Blob, Field, Sorted, add, set_field};
+use crate::keyspace::entry::{Blob, Field, Part, Sorted, add, set_field};
 use crate::keyspace::ranks::{Ranks, Row};
 
 /// The conditions for a new score. By default there are none.
@@ -137,7 +137,7 @@ impl Keyspace {
                 // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
                 // creates no event.
                 if by.is_finite() && by != 0.0 {
-                    scores.entry(member.into()).added.edit(|added| add(added, whole, part));
+                    scores.entry(member.into()).added.edit(|added| add(added, whole, Part::new(part)));
                 } else if old != Some(new) {
                     set_field(scores, member, text_of(new).into_bytes());
                 }

@@ -119,8 +119,10 @@ fn add_whole(call: &mut Call<'_>) -> Outcome {
 }
 
 fn add_real(call: &mut Call<'_>) -> Outcome {
-    let by = Some(real(call.args[3])?).filter(|by| by.is_finite()).ok_or("ERR value is NaN or Infinity")?;
-    call.reply.bulk(&call.db.keys.increment_field_float(call.args[1], call.args[2], by)?);
+    if !real(call.args[3])?.is_finite() {
+        return Err("ERR value is NaN or Infinity".into());
+    }
+    call.reply.bulk(&call.db.keys.increment_field_float(call.args[1], call.args[2], call.args[3])?);
     Ok(())
 }
 

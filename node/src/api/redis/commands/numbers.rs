@@ -1,6 +1,6 @@
 //! Commands that add to numbers.
 
-use super::{ADDS, Call, Command, Flags, ONE, Outcome, real, whole, write};
+use super::{ADDS, Call, Command, Flags, ONE, Outcome, whole, write};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE, |call| add_whole(call, 1)).with(Flags::QUICK).resets(ADDS),
@@ -20,8 +20,6 @@ fn add_whole(call: &mut Call<'_>, by: i64) -> Outcome {
 }
 
 fn add_real(call: &mut Call<'_>) -> Outcome {
-    // As in Redis, a wrong type is reported before a wrong argument.
-    call.db.keys.text(call.args[1])?;
-    call.reply.bulk(&call.db.keys.increment_float(call.args[1], real(call.args[2])?)?);
+    call.reply.bulk(&call.db.keys.increment_float(call.args[1], call.args[2])?);
     Ok(())
 }
