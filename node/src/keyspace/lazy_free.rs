@@ -514,9 +514,8 @@ impl Keyspace {
         // The members of a sorted set also leave its ranks, and counters enter the index for settling.
         let is_costly = |view: View<'_>| {
             let field = view.hash().and_then(|fields| fields.iter().nth(first));
-            // After the entries of a stream come the pending ones, with two facts each.
-            let is_pending = view.stream_parts().is_some_and(|stream| stream.len() <= first);
-            is_pending
+            // The entries of a stream are unpacked first, and the pending ones have two facts each.
+            view.stream_parts().is_some()
                 || view.sorted().is_some()
                 || field.is_some_and(|(_, field)| field.added.get().is_some())
         };

@@ -85,9 +85,11 @@ impl Trimmed {
             }
             Trimmed::Entries(range) => {
                 let stream = view.stream()?;
+                // An entry is unpacked before it is removed.
                 let entries = stream.range(range.start().0..=range.end().0, false);
-                let entries = entries
-                    .map(|it| (unchanged.has(|| Some(it.body.peek())).then_some(0), (it.id, it.writer)));
+                let entries = entries.map(|it| {
+                    (unchanged.has(|| Some(it.body.peek())).then_some(4 * MEMBER_BYTES), (it.id, it.writer))
+                });
                 let mut taken = Vec::new();
                 let next = take_part(entries.filter(|(_, it)| range.contains(it)), &mut taken);
                 part.stream.extend(taken.into_iter().map(|(id, writer)| Part::Entry(writer, id)));
