@@ -96,7 +96,7 @@ pub use output::Output;
 #[cfg(feature = "std")]
 pub use packed::{Pack, Packed};
 #[cfg(feature = "std")]
-pub use packed_map::{PackedMap, PackedValue};
+pub use packed_map::{PackedKey, PackedMap, PackedValue};
 #[doc(hidden)]
 pub use rows::{RowReader, RowWriter};
 pub use shape::Shape;

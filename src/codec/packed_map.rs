@@ -10,9 +10,10 @@
 //! blocks and holes gives the index of a key.
 //!
 //! The rules of a map are those of [`DotMap`]: each change unpacks the entries that it concerns, is made to a plain
-//! map, and packs the gaps that have grown long. Entries move by index, so a key that panics loses none.
+//! map, and packs the gaps that have grown long.
 
 mod block;
+mod keys;
 mod store;
 
 use alloc::borrow::Cow;
@@ -23,6 +24,7 @@ use core::ops::{Range, RangeBounds};
 
 pub use self::block::PackedValue;
 use self::block::{Block, LEN};
+pub use self::keys::PackedKey;
 use super::Pack;
 use crate::kernel::unwinding::guarded;
 use crate::kernel::{DotMap, DotMapChange, Edit};
@@ -33,7 +35,7 @@ const MAX_HOLES: u32 = 24;
 /// The length from which on a queue is packed. The entries of a shorter one are soon removed again.
 const MIN_QUEUE_LEN: usize = 4_096;
 
-/// A [`DotMap`] for many small values that are written in the order of their keys, such as a log.
+/// A [`DotMap`] for many small values that are written in the order of their [numeric keys](PackedKey), such as a log.
 ///
 /// It keeps the entries around its last writes as they are, and packs the others in blocks of 32. Each value
 /// there is compressed against the first one. It has the deltas and the bytes of a `DotMap`, and merges as that does.
@@ -67,7 +69,7 @@ const MIN_QUEUE_LEN: usize = 4_096;
 ///
 /// # Cost
 ///
-/// A packed entry takes its key, the bytes in which its value differs from the first one, and about 20 more.
+/// A packed entry takes the bytes in which its key and its value differ from the first ones, and about 15 more.
 /// A write is `O(log n)`, amortized. One to a packed key, other than its removal, unpacks its block. Values of more than 1,900 bytes stay as they are, and so
 /// do the new entries of a map with fewer than 4,096 from which any was removed.
 ///
@@ -81,13 +83,15 @@ pub struct PackedMap<K, S> {
     /// The blocks, by their last keys.
     blocks: SortedMap<K, Block<K, S>>,
     holes: SortedMap<K, ()>,
+    /// The greatest key that a block has had.
+    max_packed: Option<K>,
     /// True once an entry was removed.
     is_queue: bool,
     /// True once a block had a value that settling may change.
     may_settle: bool,
 }
 
-impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
+impl<K: PackedKey, S: Pack> PackedMap<K, S> {
     /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.open.len() + LEN * self.blocks.len() - self.holes.len()
@@ -107,7 +111,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
     pub fn range(
         &self,
         range: impl RangeBounds<K>,
-    ) -> impl DoubleEndedIterator<Item = (&K, PackedValue<'_, S>)> {
+    ) -> impl DoubleEndedIterator<Item = (K, PackedValue<'_, S>)> {
         let open = self.open.children.indices_of(&range);
         let blocks = self.blocks.indices_of(&range);
         // The block after those whose last keys are in the range may begin in it.
@@ -115,11 +119,12 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
             let gap = self.gap(at);
             let before = self.open.children.at(gap.start.max(open.start)..gap.end.min(open.end));
             let packed = self.blocks.iter().nth(at).map(|(_, block)| {
-                let start = block.keys.partition_point(|key| !(range.start_bound(), Unbounded).contains(key));
-                let end = block.keys.partition_point(|key| (Unbounded, range.end_bound()).contains(key));
-                (start..end).filter_map(|at| Some((&block.keys[at], block.value(at)?)))
+                let start =
+                    block.keys().partition_point(|key| !(range.start_bound(), Unbounded).contains(key));
+                let end = block.keys().partition_point(|key| (Unbounded, range.end_bound()).contains(key));
+                (start..end).filter_map(|at| Some((block.keys().get(at), block.value(at)?)))
             });
-            before.map(|(key, value)| (key, PackedValue::open(value))).chain(packed.into_iter().flatten())
+            before.map(|(key, value)| (*key, PackedValue::open(value))).chain(packed.into_iter().flatten())
         })
     }
 
@@ -127,17 +132,25 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
     pub fn partition_point(&self, is_before: impl Fn(&K) -> bool) -> usize {
         let blocks = self.blocks.partition_point(&is_before);
         let within =
-            self.blocks.iter().nth(blocks).map_or(0, |(_, block)| block.keys.partition_point(&is_before));
+            self.blocks.iter().nth(blocks).map_or(0, |(_, block)| block.keys().partition_point(&is_before));
         self.open.children.partition_point(&is_before) + LEN * blocks + within
             - self.holes.partition_point(&is_before)
     }
 
     /// Returns the index of the block with a key and the index in it, and the value.
     fn find(&self, key: &K) -> Option<([usize; 2], PackedValue<'_, S>)> {
+        if self.is_after_blocks(key) {
+            return None;
+        }
         let at = self.blocks.partition_point(|last| last < key);
         let (_, block) = self.blocks.iter().nth(at)?;
-        let within = block.keys.binary_search(key).ok()?;
-        Some(([at, within], block.value(within)?))
+        let within = block.keys().partition_point(|other| other < key);
+        Some(([at, within], block.value(within).filter(|_| block.keys().get(within) == *key)?))
+    }
+
+    /// Returns true if a key follows all that were ever packed. An append then needs no search in the blocks.
+    fn is_after_blocks(&self, key: &K) -> bool {
+        self.max_packed < Some(*key)
     }
 
     /// Returns the indices of the open entries in a gap.
@@ -154,7 +167,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
         if self.blocks.is_empty() {
             return Cow::Borrowed(&self.open);
         }
-        let entries = self.range(..).map(|(key, value)| (key.clone(), value.peek().into_owned()));
+        let entries = self.range(..).map(|(key, value)| (key, value.peek().into_owned()));
         Cow::Owned(DotMap { children: SortedMap::from_sorted(entries.collect()) })
     }
 
@@ -171,7 +184,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
         }
         let mut children = SortedMap::default();
         for (key, value) in keys.filter_map(|key| Some((key, self.get(key)?))) {
-            children.insert(key.clone(), value.peek().into_owned());
+            children.insert(*key, value.peek().into_owned());
         }
         Cow::Owned(DotMap { children })
     }
@@ -187,7 +200,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
     fn modify_one<R>(&mut self, key: &K, modify: impl FnOnce(&mut DotMap<K, S>) -> R) -> R {
         let len = self.len();
         let result = if let Some((place, value)) = self.find(key).filter(|(_, value)| value.is_packed()) {
-            let one = SortedMap::from_sorted(Vec::from([(key.clone(), value.peek().into_owned())]));
+            let one = SortedMap::from_sorted(Vec::from([(*key, value.peek().into_owned())]));
             self.punch(key, place);
             let mut maps = (&mut *self, DotMap { children: one });
             // If a part of the value panics, the rest must be in the map.
@@ -209,7 +222,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
 
     /// Turns a packed entry into a hole.
     fn punch(&mut self, key: &K, [at, within]: [usize; 2]) {
-        self.holes.insert(key.clone(), ());
+        self.holes.insert(*key, ());
         let mut holes = 0;
         self.blocks.for_each_mut_at(at..at + 1, |_, block| {
             block.holes |= 1 << within;
@@ -228,21 +241,20 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
     fn unpack(&mut self, [first, last]: [Option<&K>; 2]) -> usize {
         let at = first.map_or(0, |first| self.blocks.partition_point(|last| last < first));
         while let Some((_, block)) = self.blocks.iter().nth(at)
-            && last.is_none_or(|last| block.keys[0] <= *last)
+            && last.is_none_or(|last| block.first <= *last)
         {
-            let mut index = self.open.children.partition_point(|key| *key < block.keys[0]);
-            let first_hole = self.holes.partition_point(|key| *key < block.keys[0]);
+            let mut index = self.open.children.partition_point(|key| *key < block.first);
+            let first_hole = self.holes.partition_point(|key| *key < block.first);
             let unpacked = |value: PackedValue<'_, S>| value.is_packed().then(|| value.peek().into_owned());
             let values: Vec<_> = (0..LEN).map(|at| block.value(at).map(unpacked)).collect();
-            let (_last, block) = self.blocks.remove_at(at);
-            // Nothing is dropped before all entries are in place, since that may panic.
-            let (mut kept, mut removed) = (block.kept.into_iter(), Vec::new());
-            for (key, value) in block.keys.into_iter().zip(values) {
+            let keys: [K; LEN] = core::array::from_fn(|at| block.keys().get(at));
+            let mut kept = self.blocks.remove_at(at).1.kept.into_iter();
+            for (key, value) in keys.into_iter().zip(values) {
                 if let Some(value) = value.and_then(|unpacked| unpacked.or_else(|| kept.next())) {
                     self.open.children.insert_at(index, key, value);
                     index += 1;
                 } else {
-                    removed.push((key, self.holes.remove_at(first_hole)));
+                    self.holes.remove_at(first_hole);
                 }
             }
         }
@@ -273,24 +285,25 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
 
     /// Turns the open entries from an index on into the block with another index.
     fn pack(&mut self, start: usize, at: usize) {
-        let entries = self.open.children.at(start..start + LEN);
-        let last = entries.clone().next_back().expect("a block is not empty").0.clone();
-        let (mut block, may_settle) = Block::new(entries.map(|(_, value)| value));
-        let (mut keys, mut kept, mut packed) = (Vec::with_capacity(LEN), Vec::new(), Vec::with_capacity(LEN));
-        // Nothing is dropped before the block is in place, since that may panic.
-        for within in 0..LEN {
-            let (key, value) = self.open.children.remove_at(start);
-            keys.push(key);
+        let (mut block, may_settle) = Block::new(self.open.children.at(start..start + LEN));
+        let last = block.keys().get(LEN - 1);
+        let (mut kept, mut packed) = (Vec::new(), Vec::with_capacity(LEN));
+        // Nothing is dropped before the block is in place, since that may panic. Backwards, few entries move.
+        for within in (0..LEN).rev() {
+            let (_, value) = self.open.children.remove_at(start + within);
             if block.is_kept(within) { &mut kept } else { &mut packed }.push(value);
         }
-        (block.keys, block.kept) = (keys.into(), kept.into());
+        block.kept = kept.into_iter().rev().collect();
+        self.max_packed = self.max_packed.max(Some(last));
         self.blocks.insert_at(at, last, block);
         self.may_settle |= may_settle;
     }
 
     /// Returns the open entries, among which a key belongs then.
     fn open_at(&mut self, key: &K) -> &mut DotMap<K, S> {
-        self.unpack([Some(key); 2]);
+        if !self.is_after_blocks(key) {
+            self.unpack([Some(key); 2]);
+        }
         self.pack_around(key);
         &mut self.open
     }
@@ -302,7 +315,7 @@ impl<K: Ord + Clone, S: Pack> PackedMap<K, S> {
     }
 }
 
-impl<K: Ord + Clone, S: Pack> Edit<'_, PackedMap<K, S>> {
+impl<K: PackedKey, S: Pack> Edit<'_, PackedMap<K, S>> {
     /// Returns a handle to the store under `key`. If there is none, the first write creates it.
     pub fn entry(&mut self, key: K) -> S::Edit<'_> {
         Edit::new(self.state.open_at(&key), &mut *self.change, self.cx).into_entry(key)
@@ -320,22 +333,23 @@ impl<K, S> Default for PackedMap<K, S> {
             open: DotMap::default(),
             blocks: SortedMap::default(),
             holes: SortedMap::default(),
+            max_packed: None,
             is_queue: false,
             may_settle: false,
         }
     }
 }
 
-impl<K: Ord + Clone, S: Pack + PartialEq> PartialEq for PackedMap<K, S> {
+impl<K: PackedKey, S: Pack + PartialEq> PartialEq for PackedMap<K, S> {
     fn eq(&self, other: &Self) -> bool {
         let [mine, theirs] = [self, other].map(|map| map.range(..).map(|(key, value)| (key, value.peek())));
         self.len() == other.len() && mine.eq(theirs)
     }
 }
 
-impl<K: Ord + Clone, S: Pack + Eq> Eq for PackedMap<K, S> {}
+impl<K: PackedKey, S: Pack + Eq> Eq for PackedMap<K, S> {}
 
-impl<K: Ord + Clone + fmt::Debug, S: Pack + fmt::Debug> fmt::Debug for PackedMap<K, S> {
+impl<K: PackedKey + fmt::Debug, S: Pack + fmt::Debug> fmt::Debug for PackedMap<K, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.range(..)).finish()
     }

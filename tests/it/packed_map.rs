@@ -113,7 +113,7 @@ proptest! {
         prop_assert!(seen == expected);
         prop_assert_eq!((packed.len(), format!("{packed:?}")), (plain.len(), format!("{plain:?}")));
         for range in ranges {
-            let entries = || packed.range(range).map(|(key, line)| (*key, line.peek().into_owned()));
+            let entries = || packed.range(range).map(|(key, line)| (key, line.peek().into_owned()));
             let expected = || plain.range(range).map(|(key, line)| (*key, line.clone()));
             prop_assert!(entries().eq(expected()) && entries().rev().eq(expected().rev()));
         }

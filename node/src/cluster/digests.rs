@@ -90,7 +90,7 @@ impl Slice {
             if self.items >= end {
                 break;
             }
-            self.add(&entry.id.to_bits().to_le_bytes());
+            self.add(&u128::from(entry.id).to_le_bytes());
             entry.body.peek().fields().take(MAX_ITEMS).for_each(|text| self.add(text));
         }
     }

@@ -1,12 +1,12 @@
-//! Consecutive entries of a map, with their values in one string of bytes.
+//! Consecutive entries of a map, in one string of bytes.
 //!
 //! ```text
-//! bytes   reference | value | value | ..       the value of a key ends at `ends[at + 1]`
+//! bytes   reference | value | value | .. | keys       the value of a key ends at `ends[at + 1]`
 //! ```
 //!
 //! The reference is the [row](rows) of the first value. Each value is compressed against it, as in LZ77 with a
-//! dictionary, so it can be read without the others. It consists of pieces, each with three numbers in a
-//! byte each: how many literal bytes follow, and the length and the position of the part of the reference after them.
+//! dictionary, so it can be read without the others. It consists of pieces: a length and as many literal bytes, and then
+//! the length and the position of a part of the reference. Each number is a byte. The last piece may end after its literals.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -15,8 +15,10 @@ use core::fmt;
 
 use smallvec::SmallVec;
 
+use super::keys::{self, Keys, PackedKey};
 use crate::codec::{Pack, rows};
 use crate::kernel::MAX_DEPTH;
+use crate::sorted_map::Entries;
 
 /// The number of entries in a block.
 pub(super) const LEN: usize = 32;
@@ -27,7 +29,9 @@ const MIN_MATCH_BYTES: usize = 4;
 
 #[derive(Clone)]
 pub(super) struct Block<K, S> {
-    pub(super) keys: Box<[K]>,
+    pub(super) first: K,
+    /// The mask of the [`Keys`].
+    mask: u16,
     bytes: Box<[u8]>,
     ends: [u16; LEN + 1],
     /// The tag that each row follows. Those of neighbours are close to it.
@@ -46,17 +50,16 @@ enum Form<'a, S> {
     Closed { tag: u64, reference: &'a [u8], pieces: &'a [u8] },
 }
 
-impl<K, S: Pack> Block<K, S> {
-    /// Packs [`LEN`] values. The caller adds the keys, and the values that [are kept](Self::is_kept).
+impl<K: PackedKey, S: Pack> Block<K, S> {
+    /// Packs [`LEN`] entries. The caller adds the values that [are kept](Self::is_kept).
     /// Also returns true if settling may change any.
-    pub(super) fn new<'a>(values: impl Iterator<Item = &'a S>) -> (Self, bool)
-    where
-        S: 'a,
-    {
+    pub(super) fn new(entries: Entries<'_, K, S>) -> (Self, bool) {
+        let (first, mut keys) = (*entries.clone().next().expect("a block is not empty").0, [0; LEN]);
         let (mut bytes, mut row, mut ends) = (Vec::with_capacity(2_048), Vec::new(), [0; LEN + 1]);
         let (mut tag, mut reference, mut positions, mut may_settle) = (0, Vec::new(), [0; 256], false);
         let end = |bytes: &[u8]| u16::try_from(bytes.len()).expect("rows are short");
-        for (at, value) in values.enumerate() {
+        for (at, (key, value)) in entries.enumerate() {
+            keys[at] = (*key).into();
             let is_worth_packing = S::has_ranges(MAX_DEPTH) && value.is_worth_packing();
             if is_worth_packing && reference.is_empty() {
                 (tag, _) = rows::write_after(0, value, &mut row);
@@ -74,17 +77,16 @@ impl<K, S: Pack> Block<K, S> {
                 written.map_or_else(|| !S::has_ranges(MAX_DEPTH) || rows::may_settle(value), |it| it.1);
             ends[at + 1] = end(&bytes);
         }
+        let mask = keys::write(&keys, &mut bytes);
         (
-            Block {
-                keys: Box::default(),
-                bytes: bytes[..].into(),
-                ends,
-                tag,
-                kept: Box::default(),
-                holes: 0,
-            },
+            Block { first, mask, bytes: bytes[..].into(), ends, tag, kept: Box::default(), holes: 0 },
             may_settle,
         )
+    }
+
+    #[inline]
+    pub(super) fn keys(&self) -> Keys<'_, K> {
+        Keys { first: self.first, mask: self.mask, bytes: &self.bytes[self.ends[LEN].into()..] }
     }
 
     pub(super) fn is_kept(&self, at: usize) -> bool {
@@ -161,7 +163,7 @@ fn hash(word: [u8; MIN_MATCH_BYTES]) -> usize {
 /// Returns for each [`hash`] the first position in the reference that has it.
 fn positions_in(reference: &[u8]) -> [u8; 256] {
     let mut positions = [0; 256];
-    for at in (0..=u8::MAX).rev() {
+    for at in (0..u8::try_from(reference.len()).unwrap_or(u8::MAX)).rev() {
         if let Some(word) = reference.get(at.into()..).and_then(<[u8]>::first_chunk) {
             positions[hash(*word)] = at;
         }
@@ -174,25 +176,37 @@ fn compress(mut row: &[u8], reference: &[u8], positions: &[u8; 256], out: &mut V
         let most = u8::try_from(row.len()).unwrap_or(u8::MAX);
         let found = (0..most).find_map(|literals| {
             let rest = &row[literals.into()..];
-            let from = positions[hash(*rest.first_chunk()?)];
-            let len = rest.iter().zip(&reference[from.into()..]).take_while(|(a, b)| a == b).count();
-            (len >= MIN_MATCH_BYTES).then(|| [literals, u8::try_from(len).unwrap_or(u8::MAX), from])
+            let word = rest.first_chunk()?;
+            let from = positions[hash(*word)];
+            let known = &reference[from.into()..];
+            (known.first_chunk() == Some(word))
+                .then(|| [literals, u8::try_from(common_prefix(rest, known)).unwrap_or(u8::MAX), from])
         });
-        let piece = found.unwrap_or([most, 0, 0]);
-        let [literals, len, _] = piece.map(usize::from);
-        out.extend_from_slice(&piece);
-        out.extend_from_slice(&row[..literals]);
-        row = &row[literals + len..];
+        let [count, len, from] = found.unwrap_or([most, 0, 0]);
+        let (literals, rest) = row.split_at(count.into());
+        out.push(count);
+        out.extend_from_slice(literals);
+        if !rest.is_empty() {
+            out.extend([len, from]);
+        }
+        row = &rest[len.into()..];
     }
+}
+
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let whole = 8 * words.take_while(|(a, b)| a == b).count();
+    whole + a[whole..].iter().zip(&b[whole..]).take_while(|(a, b)| a == b).count()
 }
 
 fn expand(mut pieces: &[u8], reference: &[u8]) -> SmallVec<[u8; 128]> {
     let mut row = SmallVec::new();
-    while let Some((piece, rest)) = pieces.split_first_chunk() {
-        let [literals, len, from] = piece.map(usize::from);
-        row.extend_from_slice(&rest[..literals]);
-        row.extend_from_slice(&reference[from..from + len]);
-        pieces = &rest[literals..];
+    while let Some((&count, rest)) = pieces.split_first() {
+        let (literals, rest) = rest.split_at(count.into());
+        row.extend_from_slice(literals);
+        let Some((&[len, from], rest)) = rest.split_first_chunk() else { break };
+        row.extend_from_slice(&reference[from.into()..][..len.into()]);
+        pieces = rest;
     }
     row
 }
@@ -212,7 +226,7 @@ mod tests {
     #[test]
     fn names_are_left_out_also_after_a_value_of_another_length() {
         let pieces = compressed(b"temperature=7.5;humidity=61", b"temperature=19.8;humidity=56");
-        assert_eq!(pieces, [&[0, 12, 0, 3, 10, 16][..], b"7.5", &[2, 0, 0], b"61"].concat());
+        assert_eq!(pieces, [&[0, 12, 0, 3][..], b"7.5", &[10, 16, 2], b"61"].concat());
     }
 
     proptest! {

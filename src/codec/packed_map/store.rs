@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::PackedMap;
+use super::{PackedKey, PackedMap};
 use crate::causality::{Dot, Names, Version};
 use crate::codec::places::{self, Places, Visit};
 use crate::codec::range::{self, Changing, Copying, Range};
@@ -15,7 +15,7 @@ use crate::codec::{
 use crate::kernel::observe::{Observe, Shown};
 use crate::kernel::{
     Applying, Capturing, Change, Comparison, DotMap, DotMapChange, DotStore, Earlier, Edit, EditContext,
-    Editable, Key, Merging, Reverting, Selection, Settled, Settling, Translation,
+    Editable, Merging, Reverting, Selection, Settled, Settling, Translation,
 };
 
 impl<K, S: Editable> Editable for PackedMap<K, S> {
@@ -31,7 +31,7 @@ impl<K, S: Editable> Editable for PackedMap<K, S> {
     }
 }
 
-impl<K: Ord + Clone, S: Pack> DotStore for PackedMap<K, S> {
+impl<K: PackedKey, S: Pack> DotStore for PackedMap<K, S> {
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -46,7 +46,7 @@ impl<K: Ord + Clone, S: Pack> DotStore for PackedMap<K, S> {
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
         for (key, change) in change.keys {
-            self.modify_one(&key, |map| map.apply(DotMapChange::of_one(key.clone(), change), applying));
+            self.modify_one(&key, |map| map.apply(DotMapChange::of_one(key, change), applying));
         }
     }
 
@@ -66,7 +66,7 @@ impl<K: Ord + Clone, S: Pack> DotStore for PackedMap<K, S> {
     fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
         let changes = self.range(..).map(|(key, value)| (key, value.peek().export(names, wanted)));
         let changes = changes.filter(|(_, change)| !change.is_empty());
-        DotMapChange::new(changes.map(|(key, change)| (key.clone(), change)).collect())
+        DotMapChange::new(changes.collect())
     }
 
     fn prune(&mut self, gone: &Selection<'_>) {
@@ -129,7 +129,7 @@ impl<K: Ord + Clone, S: Pack> DotStore for PackedMap<K, S> {
     }
 }
 
-impl<K: Key + Shown, S: Pack + Observe> Observe for PackedMap<K, S> {
+impl<K: PackedKey + Shown, S: Pack + Observe> Observe for PackedMap<K, S> {
     type Diff = <DotMap<K, S> as Observe>::Diff;
 
     fn diff(data: Comparison<'_, Self>) -> Self::Diff {
@@ -141,15 +141,13 @@ impl<K: Key + Shown, S: Pack + Observe> Observe for PackedMap<K, S> {
 
     fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
         let apply = |(key, change): (K, _)| {
-            self.modify_one(&key, |map| {
-                map.apply_observed(DotMapChange::of_one(key.clone(), change), applying)
-            })
+            self.modify_one(&key, |map| map.apply_observed(DotMapChange::of_one(key, change), applying))
         };
         change.keys.into_iter().flat_map(apply).collect()
     }
 }
 
-impl<K: Element + Ord + Clone, S: Pack> Columns for PackedMap<K, S> {
+impl<K: Element + PackedKey, S: Pack> Columns for PackedMap<K, S> {
     fn shape(shape: &mut Shape) {
         DotMap::<K, S>::shape(shape);
     }
@@ -197,8 +195,7 @@ impl<K: Element + Ord + Clone, S: Pack> Columns for PackedMap<K, S> {
 
     fn copy_range(&self, range: Range<'_>, walk: &mut Copying<'_>) -> Self {
         let bounds = range.bounds::<K>();
-        let entries =
-            self.range((bounds[0].clone().map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded));
+        let entries = self.range((bounds[0].map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded));
         let open = range::copy_entries(entries.map(|(key, value)| (key, value.peek())), &bounds, range, walk);
         PackedMap { open, ..PackedMap::default() }
     }
@@ -209,7 +206,7 @@ impl<K: Element + Ord + Clone, S: Pack> Columns for PackedMap<K, S> {
             return self.open.merge_range(other, range, walk);
         }
         // The range of an addition may be everything, and a hostile slice may have keys outside of its range.
-        let mut bounds = [other.iter().next(), other.iter().next_back()].map(|end| Some(end?.0.clone()));
+        let mut bounds = [other.iter().next(), other.iter().next_back()].map(|end| Some(*end?.0));
         if !walk.only_adds() {
             let ([first, last], [min, max]) = (range.bounds::<K>(), bounds);
             let first = first.map(|first| min.into_iter().fold(first, K::min));
@@ -226,6 +223,7 @@ impl<K: Element + Ord + Clone, S: Pack> Columns for PackedMap<K, S> {
         DotMap::read_row(reader).map(PackedMap::of)
     }
 
+    #[inline]
     fn find_places(change: &Self::Change, found: &mut Places) {
         DotMap::<K, S>::find_places(change, found);
     }
@@ -267,7 +265,7 @@ mod tests {
         let mut plain = mine.whole().into_owned();
         plain.merge_range(slice.open.clone(), range, &mut Changing::new(names, Rule::Remove, None));
         mine.merge_range(slice, range, &mut Changing::new(names, Rule::Remove, None));
-        assert!(mine.range(..).map(|(key, _)| key).eq(plain.iter().map(|(key, _)| key)));
+        assert!(mine.range(..).map(|(key, _)| key).eq(plain.iter().map(|(key, _)| *key)));
         assert_eq!(mine.len(), plain.len());
         assert!(!mine.may_settle, "a value that is kept does not settle either");
     }

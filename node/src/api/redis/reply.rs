@@ -122,8 +122,14 @@ impl Reply {
     }
 
     pub(super) fn bulk(&mut self, bytes: &[u8]) {
-        self.head(b'$', bytes.len());
-        self.put(bytes);
+        self.joined([bytes]);
+    }
+
+    /// Appends one string that consists of some parts.
+    #[inline]
+    pub(super) fn joined<const N: usize>(&mut self, parts: [&[u8]; N]) {
+        self.head(b'$', parts.iter().map(|part| part.len()).sum::<usize>());
+        parts.iter().for_each(|part| self.put(part));
         self.end();
     }
 

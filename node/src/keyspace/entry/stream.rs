@@ -192,9 +192,8 @@ impl Stream {
 
     /// Returns the entry at an index, by a binary search for its id.
     pub(crate) fn nth(&self, index: usize) -> Option<StreamEntry<'_>> {
-        let id_of = |bits: u128| Id { ms: (bits >> 64) as u64, seq: bits as u64 };
-        let id = id_of((0..u128::BITS).rev().fold(0, |bits, at| {
-            if self.count_before(id_of(bits | 1 << at)) <= index { bits | 1 << at } else { bits }
+        let id = Id::from((0..u128::BITS).rev().fold(0, |bits, at| {
+            if self.count_before(Id::from(bits | 1 << at)) <= index { bits | 1 << at } else { bits }
         }));
         self.range(id..=id, false).nth(index - self.count_before(id))
     }
@@ -291,7 +290,7 @@ impl Stream {
             let mut entries = log.range(range(writer));
             let entries =
                 std::iter::from_fn(move || if is_reversed { entries.next_back() } else { entries.next() });
-            entries.map(move |(&id, body)| StreamEntry { id, writer, body }).peekable()
+            entries.map(move |(id, body)| StreamEntry { id, writer, body }).peekable()
         });
         let mut logs: SmallVec<[_; 1]> = logs.collect();
         std::iter::from_fn(move || {

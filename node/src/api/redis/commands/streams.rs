@@ -6,8 +6,6 @@ mod reading;
 
 use std::ops::RangeInclusive;
 
-use smallvec::SmallVec;
-
 pub(in crate::api::redis) use self::reading::StreamWait;
 use super::{
     ADDS, Args, Call, Command, Flags, NO_KEY, NONE, ONE, Outcome, SYNTAX, read, subcommands, whole, write,
@@ -84,9 +82,7 @@ fn bound(text: &[u8], is_start: bool) -> Outcome<Id> {
     match text {
         b"-" => Ok(Id::MIN),
         b"+" => Ok(Id::MAX),
-        [b'(', id @ ..] => {
-            Ok(Id::from_bits(id_or(id, seq)?.to_bits().checked_add_signed(step).ok_or(invalid)?))
-        }
+        [b'(', id @ ..] => Ok(Id::from(u128::from(id_or(id, seq)?).checked_add_signed(step).ok_or(invalid)?)),
         _ => id_or(text, seq),
     }
 }
@@ -102,10 +98,8 @@ fn clamped(text: &[u8]) -> Outcome<usize> {
 
 impl Reply {
     fn id(&mut self, id: Id) {
-        let mut text = SmallVec::<[u8; 64]>::from_slice(itoa::Buffer::new().format(id.ms).as_bytes());
-        text.push(b'-');
-        text.extend_from_slice(itoa::Buffer::new().format(id.seq).as_bytes());
-        self.bulk(&text);
+        let [mut ms, mut seq] = [itoa::Buffer::new(); 2];
+        self.joined([ms.format(id.ms).as_bytes(), b"-", seq.format(id.seq).as_bytes()]);
     }
 
     fn entry(&mut self, entry: StreamEntry<'_>) {
@@ -211,8 +205,8 @@ impl Options {
         .into())
     }
 
-    /// Trims a stream. Returns the number of entries that were removed.
-    fn trim(&self, call: &mut Call<'_>) -> Outcome<usize> {
+    /// Trims a stream. Returns the number of entries that were removed. `added` are the fields of `XADD`.
+    fn trim(&self, call: &mut Call<'_>, added: Option<Args<'_>>) -> Outcome<usize> {
         let Some(threshold) = self.threshold else { return Ok(0) };
         let Some(stream) = call.db.keys.stream(call.args[1])? else { return Ok(0) };
         let mut count = match threshold {
@@ -220,7 +214,7 @@ impl Options {
             Threshold::MinId(id) => stream.count_before(id),
         };
         if self.is_approximate && count > 0 {
-            count = self.in_whole_blocks(call, stream, count);
+            count = self.in_whole_blocks(call, stream, count, added);
         }
         if call.trims_in_parts(count)
             && let Some(last) = stream.nth(count - 1)
@@ -235,10 +229,13 @@ impl Options {
 
     /// Returns how many of the first `count` entries Redis would remove for `~`. It stores them in blocks,
     /// and frees only whole ones. Here that also saves events, since removals share their path.
-    fn in_whole_blocks(&self, call: &Call<'_>, stream: &Stream, count: usize) -> usize {
-        const ENTRY_HEADER_BYTES: usize = 10;
-        const TEXT_HEADER_BYTES: usize = 2;
-
+    fn in_whole_blocks(
+        &self,
+        call: &Call<'_>,
+        stream: &Stream,
+        count: usize,
+        added: Option<Args<'_>>,
+    ) -> usize {
         let unless_zero = |number: usize| if number == 0 { usize::MAX } else { number };
         let setting = |name: &str, default: usize| {
             call.clients.settings.get(name).and_then(|value| value.parse().ok()).unwrap_or(default)
@@ -247,17 +244,31 @@ impl Options {
             (setting("stream-node-max-entries", 100), setting("stream-node-max-bytes", 4_096));
         let default_limit = if max_entries == 0 { 10_000 } else { max_entries.min(10_000) * 100 };
         let count = count.min(self.limit.map_or(default_limit, unless_zero));
+        let block_of = |size: usize| (unless_zero(max_bytes) / size).clamp(1, unless_zero(max_entries));
+        // Most `XADD`s find less than a block of entries like their own, and need not read any.
+        if count < stream.len()
+            && added.is_some_and(|all| count < block_of(size_in_redis(all.iter().copied())))
+        {
+            return 0;
+        }
         // The second entry stands for all. Redis leaves out its names if they are those of the first one.
         let mut entries = stream.iter().map(|entry| entry.body.peek());
         let bodies = [(); 2].map(|()| entries.next().unwrap_or_default());
         let [first, second] = bodies.each_ref().map(|body| body.fields());
         let has_same_names = first.step_by(2).eq(second.step_by(2));
         let texts = second.skip(has_same_names.into()).step_by(1 + usize::from(has_same_names));
-        let size = ENTRY_HEADER_BYTES + texts.map(|text| text.len() + TEXT_HEADER_BYTES).sum::<usize>();
-        let block = (unless_zero(max_bytes) / size).clamp(1, unless_zero(max_entries));
+        let block = block_of(size_in_redis(texts));
         let gone = (stream.added() as usize).saturating_sub(stream.len());
         if count == stream.len() { count } else { count.saturating_sub(gone.saturating_add(count) % block) }
     }
+}
+
+/// Estimates the bytes that Redis takes for an entry with these names and values.
+fn size_in_redis<'a>(texts: impl Iterator<Item = &'a [u8]>) -> usize {
+    const ENTRY_HEADER_BYTES: usize = 10;
+    const TEXT_HEADER_BYTES: usize = 2;
+
+    ENTRY_HEADER_BYTES + texts.map(|text| text.len() + TEXT_HEADER_BYTES).sum::<usize>()
 }
 
 /// The id of a new entry, as far as the client has chosen it.
@@ -298,7 +309,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
     };
     let id = id.ok_or("ERR The ID specified in XADD is equal or smaller than the target stream top item")?;
     call.db.keys.add_entry(key, writer, id, fields);
-    options.trim(call)?;
+    options.trim(call, Some(fields))?;
     call.reply.id(id);
     Ok(())
 }
@@ -306,7 +317,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
 fn trim(call: &mut Call<'_>) -> Outcome {
     let (options, _) = Options::parse(&call.args[2..], false)?;
     options.check(false)?;
-    let count = options.trim(call)?;
+    let count = options.trim(call, None)?;
     call.reply.number(count);
     Ok(())
 }

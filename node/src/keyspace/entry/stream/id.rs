@@ -28,14 +28,6 @@ impl Id {
     pub(crate) const MIN: Id = Id { ms: 0, seq: 0 };
     pub(crate) const MAX: Id = Id { ms: u64::MAX, seq: u64::MAX };
 
-    pub(crate) fn to_bits(self) -> u128 {
-        u128::from(self.ms) << 64 | u128::from(self.seq)
-    }
-
-    pub(crate) fn from_bits(bits: u128) -> Self {
-        Id { ms: (bits >> 64) as u64, seq: bits as u64 }
-    }
-
     /// Returns the least id after this one that a node may generate in a millisecond. A node that is
     /// alone passes `None`, and may use every sequence number.
     pub(crate) fn next_in(self, ms: u64, node: Option<NodeId>) -> Option<Id> {
@@ -54,6 +46,18 @@ impl Id {
     /// Does the same for the earliest possible millisecond from `now` on.
     pub(crate) fn next_from(self, now: u64, node: Option<NodeId>) -> Option<Id> {
         self.next_in(now.max(self.ms), node).or_else(|| self.next_in(self.ms.checked_add(1)?, node))
+    }
+}
+
+impl From<Id> for u128 {
+    fn from(id: Id) -> Self {
+        u128::from(id.ms) << 64 | u128::from(id.seq)
+    }
+}
+
+impl From<u128> for Id {
+    fn from(bits: u128) -> Self {
+        Id { ms: (bits >> 64) as u64, seq: bits as u64 }
     }
 }
 

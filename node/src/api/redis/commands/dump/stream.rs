@@ -83,7 +83,7 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
         // Redis has one position. With entries that have arrived late, it must be before the first of them.
         let mut position = group.position();
         if let Some(late) = stream.undelivered(group).next().filter(|entry| entry.id <= position.id) {
-            position = Mark { id: Id::from_bits(late.id.to_bits() - 1), count: None };
+            position = Mark { id: Id::from(u128::from(late.id) - 1), count: None };
         }
         put_numbers(out, [position.id.ms, position.id.seq, position.count.unwrap_or(u64::MAX)]);
         write_consumers(out, group);
@@ -101,7 +101,7 @@ fn write_block(out: &mut Vec<u8>, entries: &[StreamEntry<'_>]) {
         body.fields().take(2 * pairs).for_each(|text| block.text(text));
         block.number((2 * pairs + head.len()) as u64);
     }
-    put(out, &base.to_bits().to_be_bytes());
+    put(out, &u128::from(base).to_be_bytes());
     put(out, &block.finish());
 }
 
@@ -110,7 +110,7 @@ fn write_consumers(out: &mut Vec<u8>, group: &Group) {
     let all: BTreeMap<_, _> = group.pending(Id::MIN..=Id::MAX).map(|pending| (pending.id, pending)).collect();
     put_len(out, all.len());
     for (id, pending) in &all {
-        out.extend(id.to_bits().to_be_bytes());
+        out.extend(u128::from(*id).to_be_bytes());
         out.extend(pending.delivery.at.to_le_bytes());
         put_numbers(out, [pending.delivery.count]);
     }
@@ -121,7 +121,7 @@ fn write_consumers(out: &mut Vec<u8>, group: &Group) {
         let is_own = |id: &&Id| all.get(*id).is_some_and(|pending| pending.consumer == &name[..]);
         let ids: Vec<&Id> = consumer.pending.iter().map(|(id, _)| id).filter(is_own).collect();
         put_len(out, ids.len());
-        out.extend(ids.into_iter().flat_map(|id| id.to_bits().to_be_bytes()));
+        out.extend(ids.into_iter().flat_map(|id| u128::from(*id).to_be_bytes()));
     }
 }
 
@@ -130,7 +130,7 @@ impl Input<'_> {
     pub(super) fn stream(&mut self, kind: u8, writer: NodeId, lease: &mut Lease) -> Option<Contents> {
         let mut entries = Vec::new();
         for _ in 0..self.count()? {
-            let base = Id::from_bits(u128::from_be_bytes(self.text(lease)?.try_into().ok()?));
+            let base = Id::from(u128::from_be_bytes(self.text(lease)?.try_into().ok()?));
             let block = read_block(base, &packed(&self.text(lease)?, lease)?, lease)?;
             entries.extend(block.into_iter().map(|(id, fields)| (writer, id, fields)));
         }
@@ -193,7 +193,7 @@ impl Input<'_> {
     }
 
     fn raw_id(&mut self) -> Option<Id> {
-        Some(Id::from_bits(u128::from_be_bytes(self.array()?)))
+        Some(Id::from(u128::from_be_bytes(self.array()?)))
     }
 }
 

@@ -134,7 +134,7 @@ impl<'a> Request<'a> {
                 }
             }));
         } else {
-            let history = group.pending_of(names.1, Id::from_bits(start.to_bits() + 1)..=Id::MAX);
+            let history = group.pending_of(names.1, Id::from(u128::from(start) + 1)..=Id::MAX);
             call.reply.list_of(history.take(count), |reply, pending| {
                 if let Some(entry) = stream.get(pending.id) {
                     reply.entry(entry);
