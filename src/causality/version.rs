@@ -378,6 +378,7 @@ impl Version {
     }
 
     /// Returns the number of events. `O(replicas + gaps)`.
+    #[inline]
     pub fn dot_count(&self) -> u128 {
         self.intervals().map(|(_, first, last)| u128::from(last - first + 1)).sum()
     }

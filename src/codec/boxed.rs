@@ -30,6 +30,7 @@ impl<S: Columns> Columns for Boxed<S> {
         rows::read_boxed(reader)
     }
 
+    #[inline]
     fn find_places(change: &Self::Change, found: &mut Places) {
         if let Some(change) = change.get() {
             S::find_places(change, found);

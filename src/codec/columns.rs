@@ -132,6 +132,7 @@ pub trait Columns: DotStore {
 
     /// Adds the places that a change touches, and at which settling combines or drops facts.
     #[doc(hidden)]
+    #[inline]
     fn find_places(_: &Self::Change, _: &mut Places) {}
 
     /// Returns false if settling cannot change one of those places as it is now.
@@ -500,6 +501,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         rows::read_map(reader)
     }
 
+    #[inline]
     fn find_places(change: &Self::Change, found: &mut Places) {
         places::find_in_map::<K, S>(change, found);
     }
@@ -600,6 +602,7 @@ impl<T: Newtype<Inner: Columns>> Columns for T {
         rows::read_newtype(reader)
     }
 
+    #[inline]
     fn find_places(change: &Self::Change, found: &mut Places) {
         places::find_in_newtype::<T>(change, found);
     }

@@ -65,6 +65,7 @@ impl fmt::Debug for Input<'_> {
 }
 
 impl<'a> Input<'a> {
+    #[inline]
     pub(crate) fn of(bytes: &'a [u8], limits: &Limits) -> Self {
         Input::new(Window::All(bytes), limits)
     }
@@ -74,6 +75,7 @@ impl<'a> Input<'a> {
         Input::new(Window::Some(Vec::new(), more), limits)
     }
 
+    #[inline]
     fn new(window: Window<'a>, limits: &Limits) -> Self {
         // A slice pays for memory with all its bytes at once, and a stream as they arrive.
         let at_hand = match &window {

@@ -391,6 +391,7 @@ impl<S: Pack> Columns for Packed<S> {
         S::read_row(reader).map(|content| Packed(Form::Open(content)))
     }
 
+    #[inline]
     fn find_places(change: &Self::Change, found: &mut Places) {
         S::find_places(change, found);
     }

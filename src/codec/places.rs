@@ -49,29 +49,32 @@ impl Visit<'_> {
 }
 
 /// Puts a step before some places. Most changes have none, and write no step.
-#[inline]
 fn prepend(places: &mut [Place], step: impl FnOnce(&mut Output<'_>)) {
-    if !places.is_empty() {
-        let mut out = Output::after(Vec::with_capacity(32));
-        step(&mut out);
-        places.iter_mut().for_each(|place| place.insert_from_slice(0, &out.bytes));
-    }
+    let mut out = Output::after(Vec::with_capacity(32));
+    step(&mut out);
+    places.iter_mut().for_each(|place| place.insert_from_slice(0, &out.bytes));
 }
 
 /// Finds the places in the change of a record's field.
 #[inline]
 pub fn find_in_field<S: Columns>(number: usize, change: &S::Change, found: &mut Places) {
-    if !change.is_empty() {
-        let known = found.len();
-        S::find_places(change, found);
-        match u8::try_from(number) {
-            // A small number is encoded as itself, which needs no buffer.
-            Ok(byte @ ..0x80) => found[known..].iter_mut().for_each(|place| place.insert(0, byte)),
-            _ => prepend(&mut found[known..], |out| out.count(number)),
-        }
+    let known = found.len();
+    S::find_places(change, found);
+    // Nothing else depends on the change, so the compiler drops the walk through a type that never settles.
+    if found.len() > known {
+        prepend_field(&mut found[known..], number);
     }
 }
 
+fn prepend_field(places: &mut [Place], number: usize) {
+    match u8::try_from(number) {
+        // A small number is encoded as itself, which needs no buffer.
+        Ok(byte @ ..0x80) => places.iter_mut().for_each(|place| place.insert(0, byte)),
+        _ => prepend(places, |out| out.count(number)),
+    }
+}
+
+#[inline]
 pub(super) fn find_in_map<K: Element + Ord + Clone, S: Columns>(
     change: &DotMapChange<K, S::Change>,
     found: &mut Places,
@@ -79,16 +82,20 @@ pub(super) fn find_in_map<K: Element + Ord + Clone, S: Columns>(
     for (key, change) in change.keys.unordered() {
         let known = found.len();
         S::find_places(change, found);
-        prepend(&mut found[known..], |out| key.write(out));
+        if found.len() > known {
+            prepend(&mut found[known..], |out| key.write(out));
+        }
     }
 }
 
+#[inline]
 pub(super) fn find_in_newtype<T: Newtype<Inner: Columns>>(
     change: &<T::Inner as Editable>::Change,
     found: &mut Places,
 ) {
     match T::SETTLED {
         Settled::Kept => T::Inner::find_places(change, found),
+        _ if change.is_empty() => {}
         Settled::Combined | Settled::Dropped => found.push(Place::new()),
     }
 }

@@ -84,6 +84,7 @@ impl<S: DotStore> Boxed<S> {
     }
 
     /// Frees the content if it is empty.
+    #[inline]
     fn free(&mut self) {
         if self.content.as_ref().is_some_and(|content| content.is_empty()) {
             self.content = None;
@@ -102,6 +103,7 @@ impl<S: DotStore> Edit<'_, Boxed<S>> {
     }
 
     /// Removes everything that this replica has seen in it.
+    #[inline]
     pub fn clear(&mut self) {
         self.state.clear(self.change, self.cx);
     }
@@ -156,6 +158,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
         self.get().is_some_and(S::is_present)
     }
 
+    #[inline]
     fn clear(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
         if let Some(content) = &mut self.content {
             content.clear(change.open(), cx);

@@ -266,6 +266,7 @@ impl<V: Clone> Change for DotsChange<V> {
         self.union(other);
     }
 
+    #[inline]
     fn forget(&mut self) {
         if !self.lost.is_empty() {
             self.lost = Blocks::default();
@@ -286,14 +287,17 @@ impl<V: Clone> Change for DotsChange<V> {
 
     const IS_LEAF: bool = true;
 
+    #[inline]
     fn depth(&self) -> u32 {
         0
     }
 
+    #[inline]
     fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
 
+    #[inline]
     fn is_solid(&self) -> bool {
         // The dots of a transaction ascend.
         self.events.last().is_some_and(|event| event.add.is_some())
@@ -356,6 +360,14 @@ impl<K, C> DotMapChange<K, C> {
     }
 }
 
+impl<K, C: Change> DotMapChange<K, C> {
+    #[inline(never)]
+    fn forget_all(&mut self) {
+        self.presence = None;
+        self.keys.for_each_value(C::forget);
+    }
+}
+
 impl<K, C> Default for DotMapChange<K, C> {
     fn default() -> Self {
         DotMapChange::new(SmallMap::default())
@@ -367,6 +379,7 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
         self.keys.union(other.keys);
     }
 
+    #[inline]
     fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
@@ -378,9 +391,12 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
         }
     }
 
+    #[inline]
     fn forget(&mut self) {
-        self.presence = None;
-        self.keys.for_each_value(C::forget);
+        // Most maps in the change of a record are unused.
+        if !self.keys.is_empty() || self.presence.is_some() {
+            self.forget_all();
+        }
     }
 
     fn keep_lost(&mut self) {
@@ -397,6 +413,7 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
 
     const IS_FLAT: bool = C::IS_FLAT;
 
+    #[inline]
     fn depth(&self) -> u32 {
         // Changes without records are not walked.
         if C::IS_FLAT {
@@ -406,6 +423,7 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
         }
     }
 
+    #[inline]
     fn is_solid(&self) -> bool {
         // Loose keys must still be sorted by `tidy`, which skips solid changes.
         !self.is_empty()

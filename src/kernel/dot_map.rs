@@ -83,6 +83,30 @@ impl<K: Ord, S: DotStore> DotMap<K, S> {
 }
 
 impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
+    #[inline(never)]
+    fn tidy_children(&mut self, change: &mut DotMapChange<K, S::Change>, cx: &EditContext<'_>) {
+        // Handles append the changes of their keys unsorted, and possibly several for one key.
+        change.keys.sort();
+        change.keys.retain(|key, change| {
+            if change.is_solid() {
+                return true;
+            }
+            match self.children.occupied(key) {
+                Some(mut entry) => {
+                    let child = entry.get_mut();
+                    child.tidy(change, cx);
+                    if child.is_empty() {
+                        entry.remove();
+                    }
+                }
+                // The child was removed in the same transaction, but the change may contain empty
+                // places.
+                None => S::default().tidy(change, cx),
+            }
+            !change.is_empty()
+        });
+    }
+
     /// Writes to the children that `is_wanted` accepts, and removes those that this leaves empty.
     fn write_where(
         &mut self,
@@ -474,27 +498,12 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
         notes.into_iter().for_each(|(key, is_present)| change.note(key, 0, || is_present));
     }
 
+    #[inline]
     fn tidy(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
-        // Handles append the changes of their keys unsorted, and possibly several for one key.
-        change.keys.sort();
-        change.keys.retain(|key, change| {
-            if change.is_solid() {
-                return true;
-            }
-            match self.children.occupied(key) {
-                Some(mut entry) => {
-                    let child = entry.get_mut();
-                    child.tidy(change, cx);
-                    if child.is_empty() {
-                        entry.remove();
-                    }
-                }
-                // The child was removed in the same transaction, but the change may contain empty
-                // places.
-                None => S::default().tidy(change, cx),
-            }
-            !change.is_empty()
-        });
+        // Most maps of a record were not written to.
+        if !change.is_empty() {
+            self.tidy_children(change, cx);
+        }
     }
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {

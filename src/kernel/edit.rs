@@ -247,6 +247,7 @@ impl<'a> EditContext<'a> {
     }
 
     /// Returns the clock to the author.
+    #[inline]
     pub(super) fn put_down(&self, author: &mut Author) {
         author.clock = self.clock.borrow().duplicate();
     }
@@ -265,6 +266,7 @@ impl<'a> EditContext<'a> {
     /// # Panics
     ///
     /// If the replica has used all its dots. It takes a new id long before that.
+    #[inline]
     pub(super) fn mint(&self) -> Tag {
         let counter = self.next.get();
         assert!(counter <= Dot::MAX_COUNTER, "a single transaction has used up all dots of its replica");

@@ -67,6 +67,7 @@ impl<K, V> SmallMap<K, V> {
     }
 
     /// Calls a function with each value, in any order.
+    #[inline]
     pub(crate) fn for_each_value(&mut self, mut call: impl FnMut(&mut V)) {
         let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
         pairs.iter_mut().for_each(|(_, value)| call(value));

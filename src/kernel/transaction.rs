@@ -29,6 +29,7 @@ struct Transaction<'a, S: DotStore> {
 
 impl<S: DotStore> Transaction<'_, S> {
     /// Writes, and makes the delta. If that fails or is refused, the writes are undone.
+    #[inline]
     fn run<R, E>(
         &mut self,
         write: impl FnOnce(&mut Handle<'_, S>) -> Result<R, E>,
@@ -117,6 +118,7 @@ struct Named<'a, S> {
 
 impl<'a, S> Named<'a, S> {
     /// Names the writer; returns `None` if the state is full.
+    #[inline]
     fn new(state: &'a mut Causal<S>, replica: ReplicaId) -> Option<Self> {
         let known = state.context.names.slot(replica);
         let slot = match known {
@@ -138,6 +140,7 @@ impl<S> Drop for Named<'_, S> {
 }
 
 impl<S: DotStore + 'static> Root for Causal<S> {
+    #[inline]
     fn edit<R, E>(
         &mut self,
         author: &mut Author,

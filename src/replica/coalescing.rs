@@ -55,6 +55,7 @@ impl<D: Data> Replica<D> {
     ///
     /// As [`try_edit_at`](Self::try_edit_at). If a key panics while the deltas are joined, the write stays,
     /// and links send it as a part of the state.
+    #[inline]
     pub fn try_edit_coalesced<R, E>(
         &mut self,
         now: u64,

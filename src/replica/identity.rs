@@ -150,6 +150,7 @@ impl<T: Root> Writer<T> {
     }
 
     /// Runs a transaction. `admit` may refuse its delta as too deep.
+    #[inline]
     pub(crate) fn transact<R, E>(
         &mut self,
         now: Option<u64>,

@@ -51,6 +51,7 @@ impl<'a, K, V> Entries<'a, K, V> {
 }
 
 /// Returns the part of `n` steps that fits into `len`, and subtracts it from them.
+#[inline]
 fn spend(n: &mut usize, len: usize) -> usize {
     let spent = len.min(*n);
     *n -= spent;

@@ -89,7 +89,10 @@ fn capacity(len: usize) -> usize {
 
 #[inline]
 fn insert<T>(elements: &mut Vec<T>, at: usize, element: T) -> &mut T {
-    if elements.len() == elements.capacity() {
+    if elements.capacity() == 0 {
+        // A new vector is cheaper than one that grows.
+        *elements = Vec::with_capacity(1);
+    } else if elements.len() == elements.capacity() {
         elements.reserve_exact(capacity(elements.len() + 1) - elements.len());
     }
     elements.insert(at, element);

@@ -218,6 +218,7 @@ macro_rules! __record_codec {
                 ::core::result::Result::Ok(record)
             }
 
+            #[inline]
             fn find_places(change: &Self::Change, found: &mut $crate::codec::places::Places) {
                 const NAMES: &[&::core::primitive::str] = &[$($crate::__record! { @name $field $c }),*];
                 $($crate::codec::places::find_in_field::<<Self as __Fields<'static>>::$field>(

@@ -121,6 +121,7 @@ macro_rules! __record_store {
             impl<$($bounded)*> ::core::default::Default for $name<$($param),*>
             where for<'any> Self: __Fields<'any>, $($must)*
             {
+                #[inline]
                 fn default() -> Self {
                     Self::__of_fields(__Parts { $($field: ::core::default::Default::default(),)* })
                 }
@@ -136,6 +137,7 @@ macro_rules! __record_store {
             }
 
             impl<R: __Fields<'static>> ::core::default::Default for __RecordChange<R> {
+                #[inline]
                 fn default() -> Self {
                     __RecordChange {
                         $($field: ::core::default::Default::default(),)*
@@ -149,22 +151,30 @@ macro_rules! __record_store {
                     $($crate::kernel::Change::union(&mut self.$field, other.$field);)*
                 }
 
+                #[inline]
                 fn is_empty(&self) -> bool {
                     true $(&& $crate::kernel::Change::is_empty(&self.$field))*
                 }
 
+                #[inline]
                 fn is_solid(&self) -> bool {
                     // A field without a change was not written to, so it has no empty places.
-                    !$crate::kernel::Change::is_empty(self) $(&& (
-                        $crate::kernel::Change::is_empty(&self.$field)
-                            || $crate::kernel::Change::is_solid(&self.$field)
-                    ))*
+                    let has_change = false;
+                    $(
+                        let is_solid = $crate::kernel::Change::is_solid(&self.$field);
+                        if !is_solid && !$crate::kernel::Change::is_empty(&self.$field) {
+                            return false;
+                        }
+                        let has_change = has_change || is_solid;
+                    )*
+                    has_change
                 }
 
                 fn append(&mut self, other: Self) {
                     $($crate::kernel::Change::append(&mut self.$field, other.$field);)*
                 }
 
+                #[inline]
                 fn forget(&mut self) {
                     $($crate::kernel::Change::forget(&mut self.$field);)*
                 }
@@ -180,6 +190,7 @@ macro_rules! __record_store {
                 // A record may contain itself, so the depth of its changes must be counted.
                 const IS_FLAT: bool = false;
 
+                #[inline]
                 fn depth(&self) -> ::core::primitive::u32 {
                     // A record without fields is a level, too.
                     let deepest: ::core::primitive::u32 = 0;
@@ -229,6 +240,7 @@ macro_rules! __record_store {
             {
                 const CAN_SETTLE: ::core::primitive::bool = true $(&& $crate::__record!(@can_settle $field))*;
 
+                #[inline]
                 fn is_empty(&self) -> bool {
                     let fields = self.__fields();
                     true $(&& $crate::kernel::DotStore::is_empty(fields.$field))*
