@@ -1099,7 +1099,7 @@ LUA_API void lua_freeze (lua_State *L, int idx, int frozen) {
 }
 
 
-/* rejoin: exempts a C function from the call hook */
+/* rejoin: exempts a C function from the call hook, if it has few arguments */
 LUA_API void lua_unhook (lua_State *L, int idx) {
   StkId o = index2adr(L, idx);
   if (iscfunction(o)) clvalue(o)->c.hooked = 0;

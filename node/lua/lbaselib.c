@@ -444,10 +444,17 @@ static int luaB_newproxy (lua_State *L) {
 }
 
 
-/* rejoin: freeze(table). The sandbox keeps this function and the next from scripts. */
+/* rejoin: freeze(table). The sandbox keeps this function and the next two from scripts. */
 static int luaB_freeze (lua_State *L) {
   luaL_checktype(L, 1, LUA_TTABLE);
   lua_freeze(L, 1, 1);
+  return 0;
+}
+
+
+/* rejoin: unhook(function) */
+static int luaB_unhook (lua_State *L) {
+  lua_unhook(L, 1);
   return 0;
 }
 
@@ -480,6 +487,7 @@ static int luaB_run (lua_State *L) {
 
 static const luaL_Reg base_funcs[] = {
   {"freeze", luaB_freeze},  /* rejoin */
+  {"unhook", luaB_unhook},  /* rejoin */
   {"assert", luaB_assert},
   {"collectgarbage", luaB_collectgarbage},
   {"dofile", luaB_dofile},

@@ -310,7 +310,8 @@ int luaD_precall (lua_State *L, StkId func, int nresults) {
     ci->top = L->top + LUA_MINSTACK;
     lua_assert(ci->top <= L->stack_last);
     ci->nresults = nresults;
-    if ((L->hookmask & LUA_MASKCALL) && curr_func(L)->c.hooked)  /* rejoin */
+    if ((L->hookmask & LUA_MASKCALL) &&  /* rejoin: many arguments may take long */
+        (curr_func(L)->c.hooked || L->top - L->base > LUA_MINSTACK))
       luaD_callhook(L, LUA_HOOKCALL, -1);
     lua_unlock(L);
     n = (*curr_func(L)->c.f)(L);  /* do the actual call */

@@ -52,8 +52,15 @@ int luaV_tostring (lua_State *L, StkId obj) {
   else {
     char s[LUAI_MAXNUMBER2STR];
     lua_Number n = nvalue(obj);
-    lua_number2str(s, n);
-    setsvalue2s(L, obj, luaS_new(L, s));
+    char *p = s;
+    if (n >= 1 && n < 1e14 && n == cast_num((long long)n)) {
+      long long i = (long long)n;  /* rejoin: `sprintf' is slow for the ids in keys */
+      p += sizeof(s);
+      *--p = '\0';
+      for (; i > 0; i /= 10) *--p = cast(char, '0' + i % 10);
+    }
+    else lua_number2str(s, n);
+    setsvalue2s(L, obj, luaS_new(L, p));
     return 1;
   }
 }

@@ -33,6 +33,9 @@ return cjson.encode({[100]=1}) => Cannot serialise table: excessively sparse arr
 return {cmsgpack.pack(-33, 200, 0.5, {}, {a={true}}, nil):byte(1, -1)} => [:208 :223 :204 :200 :202 :63 :0 :0 :0 :144 :129 :161 :97 :145 :195 :192]
 return {cmsgpack.unpack(cmsgpack.pack(-2^40, 70000, -300, {'x', {2}}))} => [:-1099511627776 :70000 :-300 [x [:2]]]
 return {cmsgpack.unpack_one('\1\2\3', 1)} => [:2 :2]
+return cmsgpack.unpack('\129\192\1') => table index is nil
+return cmsgpack.unpack('\129\202\127\192\0\0\1') => table index is NaN
+return {1 .. '', 1e14 - 1 .. '', 1e14 .. '', 2.5 .. '', -7 .. '', 0 .. ''} => [1 99999999999999 1e+14 2.5 -7 0]
 return cmsgpack.unpack('\219\255\255\255\255') => Missing bytes in input.
 return {bit.tobit(2^32 + 2.5), bit.bnot(0), bit.arshift(-8, 33), bit.rol(2^31, 1), bit.tohex(255, -4)} => [:2 :-1 :-4 :1 00FF]
 return {struct.unpack('>I2c0sb<!4i', struct.pack('>I2c0sb<!4i', 2, 'ab', 'cd', -1, -70000))} => [ab cd :-1 :-70000 :13]
@@ -48,6 +51,7 @@ const REFUSED: &str = r"
 return os => nonexistent global variable 'os'
 return {io, package, require, debug} => nonexistent global variable 'io'
 return freeze => nonexistent global variable
+return unhook => nonexistent global variable
 return newproxy => nonexistent global variable
 return getfenv => nonexistent global variable
 return loadstring(string.dump(function() end))() => attempt to call a nil value
@@ -75,6 +79,8 @@ redis.call = nil => readonly table
 local k, t = {}, {} for i = 1, 2000 do k[i] = 'k' end while true do t[#t + 1] = redis.call('mget', unpack(k)) end => not enough memory
 local function f() redis.call('ping') return 1 + f() end return f() => stack overflow
 local function f() redis.call('ping') string.gsub('a', 'a', f) end f() => stack overflow
+local s, t = ('\145'):rep(900) .. '\1', {} while true do t[#t + 1] = cmsgpack.unpack(s) end => not enough memory
+local s, t = ('['):rep(900) .. (']'):rep(900), {} while true do t[#t + 1] = cjson.decode(s) end => not enough memory
 local s = 'x' while true do s = s .. s end => not enough memory
 local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end return cmsgpack.pack(t) => not enough memory
 local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end return t => answer is too long
@@ -90,6 +96,9 @@ while true do pcall(function() while true do end end) end
 local function f() while true do end end while true do xpcall(f, f) end
 while true do coroutine.resume(coroutine.create(function() while true do end end)) end
 while true do redis.pcall('ping') end
+for _ in type do end
+local s = '' for i = 0, 25 do s = s .. '[' .. 5 * 2^i .. ']=1,' end table.foreachi(loadstring('return {1,1,1,1,' .. s .. '}')(), math.randomseed)
+local s, t = ('0'):rep(4e3), {} for i = 1, 7000 do t[i] = s end (function(...) while true do math.max(...) end end)(unpack(t))
 local function f(n) if n > 0 then f(n - 1) f(n - 1) end end f(60)
 local function f() while true do coroutine.yield() end end local next = coroutine.wrap(f) while true do next() end
 while true do loadstring('return 1') end

@@ -8,7 +8,7 @@
 //! base, bit, cjson, cmsgpack, structs    the libraries
 //! ```
 //!
-//! A hook reads the clock at each call of a library, and every few instructions. `docs/decisions/scripts.md` has the
+//! A hook reads the clock at most calls of a library, and every few instructions. `docs/decisions/scripts.md` has the
 //! patches by which it also runs inside of Lua's own loops.
 
 mod base;
@@ -145,18 +145,14 @@ impl Interpreter {
         reply: &mut Reply,
     ) -> Result<(), ErrorReply> {
         let (lua, host) = (&self.lua, RefCell::new(host));
-        let list = |words: &[&[u8]]| {
-            let table = lua.create_table_with_capacity(words.len(), 0)?;
-            (1..)
-                .zip(words)
-                .try_for_each(|(at, word)| table.raw_set(at, lua.create_string(word)?))
-                .map(|()| table)
-        };
+        let list = |words: &[&[u8]]| lua.create_sequence_from(words.iter().map(LuaString::wrap));
         let bytes = keys.iter().chain(args).map(|word| word.len() + 2).sum();
         let outcome = lua.scope(|scope| {
             let call = scope.create_function(|lua, mut args: MultiValue| {
                 // This is cheaper than the hook, from which it is exempt.
-                Run::check(lua)?;
+                if limits.deadline.is_past() {
+                    return run::fail("timeout");
+                }
                 let is_protected = args.front() == Some(&self.protected);
                 if is_protected {
                     args.pop_front();
@@ -226,9 +222,16 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
     }
     let words: Parts<'_> =
         words.iter().map(|word| word.as_ref().either(String::as_bytes, |text| &**text)).collect();
-    let mut reply = Reply { is_resp3: Run::with(lua, |run| run.is_resp3), ..Reply::default() };
+    let (bytes, is_resp3) = (Vec::with_capacity(64), Run::with(lua, |run| run.is_resp3));
+    let mut reply = Reply { bytes, is_resp3, ..Reply::default() };
     host(&words, &mut reply).map_err(|message| Refusal::of(&message))?;
-    converting(lua, reply.bytes.len(), || resp::value(lua, &mut &reply.bytes[..]))
+    let value = || resp::value(lua, &mut &reply.bytes[..]);
+    // A number and a missing string take no memory in Lua.
+    if matches!(reply.bytes[..], [b':', ..] | [b'$', b'-', ..]) {
+        value()
+    } else {
+        converting(lua, reply.bytes.len(), value)
+    }
 }
 
 /// Returns an error as a script sees it in Redis: that of a command as a table, and others as texts.

@@ -2,8 +2,9 @@
 //! `serde_json`, it accepts strings that are not UTF-8.
 
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
+use smallvec::SmallVec;
 
-use super::run::{Library, MAX_DEPTH, Output, Run, fail, format, number, position};
+use super::run::{Library, MAX_DEPTH, Output, Run, converting, fail, format, number, position};
 
 /// A name, a default, and the range of a number. A flag has no range.
 #[derive(Clone, Copy)]
@@ -50,7 +51,9 @@ pub(super) fn open(lua: &Lua) -> Result<()> {
     })?;
     cjson.add("decode", |lua, text: LuaString| {
         let mut decoder = Decoder { lua, text: &text.as_bytes(), at: 0, start: 0 };
-        let value = decoder.token().and_then(|first| decoder.value(first, 1))?;
+        let value = converting(lua, decoder.text.len(), || {
+            decoder.token().and_then(|first| decoder.value(first, 1))
+        })?;
         match decoder.token()? {
             Token::End => Ok(value),
             other => decoder.unexpected("the end", &other),
@@ -95,7 +98,7 @@ struct Encoder<'a> {
 
 impl Encoder<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        Run::check(self.lua)?;
+        Run::visit(self.lua, value)?;
         match (number(value), value) {
             (Some(number), _) => self.number(number),
             (_, Value::String(text)) => self.string(&text.as_bytes()),
@@ -115,7 +118,7 @@ impl Encoder<'_> {
     /// Returns the length of a table as an array; 0 if it is an object.
     fn length(&self, table: &Table) -> Result<usize> {
         let (mut len, mut count) = (0, 0_usize);
-        for pair in table.pairs::<Value, Value>() {
+        for pair in table.pairs::<Value, bool>() {
             let Some(at) = position(&pair?.0) else { return Ok(0) };
             (len, count) = (len.max(at), count + 1);
         }
@@ -172,7 +175,7 @@ impl Encoder<'_> {
                 self.output.put(piece)?;
                 break;
             };
-            Run::check(self.lua)?;
+            Run::step(self.lua)?;
             self.output.put(plain)?;
             match ESCAPES.iter().find(|(byte, _)| byte == last) {
                 Some((_, letter)) => self.output.put(&[b'\\', *letter])?,
@@ -215,6 +218,7 @@ impl Decoder<'_> {
             return Ok(Value::Table(table));
         }
         for index in 1.. {
+            Run::step(self.lua)?;
             let key = if end == b']' { Value::Integer(index) } else { self.key(&mut token)? };
             table.raw_set(key, self.value(token, depth + 1)?)?;
             match self.token()? {
@@ -277,7 +281,7 @@ impl Decoder<'_> {
     }
 
     fn string(&mut self) -> Result<Token> {
-        let mut bytes = Vec::new();
+        let mut bytes = SmallVec::<[u8; 64]>::new();
         let problem = loop {
             let plain =
                 self.text[self.at..].iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0)).count();
@@ -305,7 +309,7 @@ impl Decoder<'_> {
                 }
                 _ => break "unexpected end of string",
             }
-            Run::check(self.lua)?;
+            Run::step(self.lua)?;
         };
         self.start = self.at;
         Ok(Token::Invalid(problem))

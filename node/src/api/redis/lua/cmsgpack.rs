@@ -2,7 +2,7 @@
 
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::run::{Library, MAX_DEPTH, MAX_RESULTS, Output, Run, fail, number, position};
+use super::run::{Library, MAX_DEPTH, MAX_RESULTS, Output, Run, converting, fail, number, position};
 
 /// As in Redis, tables at this depth are packed as nil, which also ends cycles.
 const MAX_PACKED_DEPTH: usize = 16;
@@ -47,7 +47,7 @@ struct Packer<'a> {
 
 impl Packer<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        Run::check(self.lua)?;
+        Run::visit(self.lua, value)?;
         match (number(value), value) {
             (Some(number), _) => self.number(number),
             (_, Value::Boolean(flag)) => self.output.put(&[0xc2 + u8::from(*flag)]),
@@ -91,9 +91,11 @@ impl Packer<'_> {
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
         let (mut count, mut last) = (0, 0);
-        for pair in table.pairs::<Value, Value>() {
-            (count, last) = (count + 1, last.max(position(&pair?.0).unwrap_or(usize::MAX)));
-        }
+        // As a `bool`, a value needs no reference.
+        table.for_each(|key: Value, _: bool| {
+            (count, last) = (count + 1, last.max(position(&key).unwrap_or(usize::MAX)));
+            Ok(())
+        })?;
         let is_array = last == count;
         let (short, long) = if is_array { (0x90, 0xdc) } else { (0x80, 0xde) };
         match count as u64 {
@@ -104,10 +106,7 @@ impl Packer<'_> {
         if is_array {
             return (1..=count).try_for_each(|at| self.value(&table.raw_get(at)?, depth));
         }
-        table.pairs().try_for_each(|pair| {
-            let (key, value) = pair?;
-            self.value(&key, depth).and_then(|()| self.value(&value, depth))
-        })
+        table.for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))
     }
 
     /// Appends a marker, and the lowest `size` bytes of a number.
@@ -129,12 +128,13 @@ impl<'a> Unpacker<'a> {
             if values.len() == MAX_RESULTS {
                 return fail("too many return values at once; use unpack_one or unpack_limit instead.");
             }
-            values.push_back(self.value(0)?);
+            values.push_back(converting(self.lua, self.rest.len(), || self.value(0))?);
         }
         Ok(values)
     }
 
     fn value(&mut self, depth: usize) -> Result<Value> {
+        Run::step(self.lua)?;
         let marker = self.take(1)?[0];
         let number = match marker {
             ..0x80 | 0xe0.. => f64::from(marker.cast_signed()),
@@ -167,7 +167,11 @@ impl<'a> Unpacker<'a> {
         let table = self.lua.create_table()?;
         for at in 1..=len {
             let key = if is_array { Value::Number(at as f64) } else { self.value(depth + 1)? };
-            table.raw_set(key, self.value(depth + 1)?)?;
+            match (key, self.value(depth + 1)?) {
+                (Value::Nil, _) => return fail("table index is nil"),
+                (Value::Number(key), _) if key.is_nan() => return fail("table index is NaN"),
+                (key, value) => table.raw_set(key, value)?,
+            }
         }
         Ok(Value::Table(table))
     }

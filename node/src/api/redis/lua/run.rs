@@ -12,13 +12,15 @@ pub(super) const MAX_DEPTH: usize = 1_000;
 pub(super) const MAX_RESULTS: usize = 8_000;
 
 pub(super) const MAX_ERROR_BYTES: usize = 16 << 10;
-/// The most memory in Lua for a byte of RESP. An empty status takes 3 bytes, and becomes a table.
-const MAX_BYTES_PER_BYTE: usize = 64;
+/// The most memory in Lua for an encoded byte. In `MessagePack`, one can become a table with an item.
+const MAX_BYTES_PER_BYTE: usize = 128;
 
 /// Everything that a script can change apart from keys. The next script begins with a new one.
 #[derive(Default)]
 pub(super) struct Run {
     pub(super) deadline: Option<Deadline>,
+    /// The number of [steps](Self::step), which wraps around.
+    steps: u8,
     max_bytes: usize,
     /// True after `redis.setresp(3)`.
     pub(super) is_resp3: bool,
@@ -40,6 +42,20 @@ impl Run {
         work(&mut lua.app_data_mut().expect("an interpreter begins with a run"))
     }
 
+    /// Counts a short step of a library, and now and then [checks](Self::check) the deadline.
+    pub(super) fn step(lua: &Lua) -> Result<()> {
+        let steps = Run::with(lua, |run| {
+            run.steps = run.steps.wrapping_add(1);
+            run.steps
+        });
+        if steps.is_multiple_of(32) { Run::check(lua) } else { Ok(()) }
+    }
+
+    /// Does the same for a value to encode. A table is no short step, since all its keys are visited first.
+    pub(super) fn visit(lua: &Lua, value: &Value) -> Result<()> {
+        if value.is_table() { Run::check(lua) } else { Run::step(lua) }
+    }
+
     /// Fails after the deadline.
     pub(super) fn check(lua: &Lua) -> Result<()> {
         let is_past = Run::with(lua, |run| run.deadline.as_ref().is_some_and(Deadline::is_past));
@@ -47,11 +63,12 @@ impl Run {
     }
 }
 
-/// Converts between Lua and `resp_bytes` of RESP. Under a memory limit, `mlua` wraps each allocation in a protected
+/// Converts between Lua and some encoded bytes. Under a memory limit, `mlua` wraps each allocation in a protected
 /// call, which takes longer than most commands. So the limit is lifted if the result certainly fits.
-pub(super) fn converting<R>(lua: &Lua, resp_bytes: usize, work: impl FnOnce() -> Result<R>) -> Result<R> {
+/// Then no hook runs, and `work` must cause no error in Lua.
+pub(super) fn converting<R>(lua: &Lua, bytes: usize, work: impl FnOnce() -> Result<R>) -> Result<R> {
     let limit = lua.set_memory_limit(0)?;
-    if resp_bytes > limit.saturating_sub(lua.used_memory()) / MAX_BYTES_PER_BYTE {
+    if bytes > limit.saturating_sub(lua.used_memory()) / MAX_BYTES_PER_BYTE {
         lua.set_memory_limit(limit)?;
     }
     let result = work();

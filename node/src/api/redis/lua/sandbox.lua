@@ -55,6 +55,11 @@ function cjson.new()
   return copy
 end
 
+-- With few arguments these are fast, so the count hook suffices.
+for _, library in ipairs { math, bit, { type, pairs, ipairs, (ipairs {}) } } do
+  for _, value in pairs(library) do unhook(value) end
+end
+
 local allowed = {}
 for name in ([[
   _G _VERSION assert collectgarbage error gcinfo getmetatable ipairs load loadstring next pairs pcall

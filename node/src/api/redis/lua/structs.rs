@@ -120,7 +120,7 @@ impl<'a> Fields<'a> {
     /// Returns the next field, which follows `offset` bytes.
     fn next(&mut self, offset: usize) -> Result<Option<Field>> {
         while let Some(&letter) = self.rest.split_off_first() {
-            Run::check(self.lua)?;
+            Run::step(self.lua)?;
             let size = match letter {
                 b'b' | b'B' | b'x' => 1,
                 b'h' | b'H' => 2,
