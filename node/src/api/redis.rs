@@ -492,6 +492,8 @@ impl Connections {
     pub(crate) fn answer(&mut self, registry: &Registry, db: &mut Db) {
         // The requests of this iteration are recorded together, with one reading of the clock.
         let (iteration, mut answered) = (self.begun.take(), 0);
+        // An event for a request reports the connection as writable too.
+        self.clients.replied.dedup();
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)

@@ -42,17 +42,34 @@ pub(crate) struct Handle {
     /// The lane of this handle, and those of all classes.
     messages: mpsc::Sender<Message>,
     classes: Arc<[mpsc::Sender<Message>; 4]>,
-    alarm: Arc<Alarm>,
+    pub(crate) alarm: Arc<Alarm>,
     pub(crate) sharding: Sharding,
     pub(crate) consistency: Consistency,
     /// True if shards must be [opened](Self::open) before they are used.
     is_lazy: bool,
 }
 
-struct Alarm {
+/// Wakes the event loop for its messages.
+pub(crate) struct Alarm {
     waker: Waker,
     /// True if a task is about to wake the event loop, so that others need not.
     is_set: AtomicBool,
+    /// True if the event loop was woken, and has not looked into its inbox since. Further messages need no system call.
+    has_rung: AtomicBool,
+}
+
+impl Alarm {
+    /// Lets the next message wake the event loop. This must precede each look into the inbox.
+    pub(crate) fn reset(&self) {
+        // Unlike a store, this makes the messages visible whose senders have found the flag set.
+        self.has_rung.swap(false, Ordering::AcqRel);
+    }
+
+    fn ring(&self) {
+        if !self.has_rung.swap(true, Ordering::AcqRel) {
+            _ = self.waker.wake();
+        }
+    }
 }
 
 /// Wakes the event loop when it is dropped, also if its task is cancelled.
@@ -61,7 +78,7 @@ struct Waking<'a>(&'a Alarm);
 impl Drop for Waking<'_> {
     fn drop(&mut self) {
         self.0.is_set.swap(false, Ordering::AcqRel);
-        _ = self.0.waker.wake();
+        self.0.ring();
     }
 }
 
@@ -76,6 +93,8 @@ pub(crate) type Connected<Lane> = Result<Option<(u64, Lane)>, Refusal>;
 
 pub(crate) enum Message {
     Work(Work),
+    /// Work for a client. The answers of an iteration travel together.
+    Request(Work),
     /// Work whose answer waits until everything that it has seen is on the disk.
     StoredWork(Work),
     Connected {
@@ -106,7 +125,7 @@ impl Handle {
         Handle {
             messages,
             classes,
-            alarm: Arc::new(Alarm { waker, is_set: AtomicBool::new(false) }),
+            alarm: Arc::new(Alarm { waker, is_set: false.into(), has_rung: false.into() }),
             sharding: db.keys.sharding(),
             consistency: db.node.consistency,
             is_lazy: db.is_lazy(),
@@ -188,7 +207,7 @@ impl Handle {
                 ))
             };
             let (work, result) = with_result(advance);
-            self.send_in_batch(Message::Work(work)).await;
+            self.send_in_batch(Message::Request(work)).await;
             let woken;
             (request, operation, woken) = result.await??;
             let Some(woken) = woken else { return Ok(operation) };
@@ -284,7 +303,7 @@ impl Handle {
     /// caller sees that as an error.
     pub(crate) async fn send(&self, message: Message) {
         if self.messages.send(message).await.is_ok() {
-            _ = self.alarm.waker.wake();
+            self.alarm.ring();
         }
     }
 

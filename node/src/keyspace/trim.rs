@@ -16,8 +16,9 @@ use super::members::NodeId;
 use super::ranks::Row;
 use super::types::list::{End, Items};
 
-/// The least share of [`MAX_REMOVED_BYTES`] that a member takes.
-const MEMBER_BYTES: usize = MAX_REMOVED_BYTES / MAX_REMOVED_MEMBERS;
+/// The least share of [`MAX_REMOVED_BYTES`] that a member takes. Ranks, packed entries and pending ones make it
+/// several times as costly as the member of a set.
+const MEMBER_BYTES: usize = 4 * MAX_REMOVED_BYTES / MAX_REMOVED_MEMBERS;
 
 /// The members that a trim has yet to visit.
 pub(crate) enum Trimmed {
@@ -74,10 +75,7 @@ impl Trimmed {
                 let (scores, ranks, (first, last)) =
                     (view.sorted()?, view.ranked()?.ranks(), range.into_inner());
                 let rows = ranks.rows(ranks.count(|row| *row < first)..ranks.count(|row| *row <= last));
-                // A member also leaves the ranks.
-                let size = |name: &Blob| {
-                    unchanged.has(|| scores.get(name)).then(|| name.len().max(4 * MEMBER_BYTES))
-                };
+                let size = |name: &Blob| unchanged.has(|| scores.get(name)).then(|| name.len());
                 let mut taken = Vec::new();
                 let next = take_part(rows.map(|row| (size(&row.1), row)), &mut taken);
                 part.sorted.extend(taken.into_iter().map(|(_, member)| member.clone()));
@@ -85,11 +83,9 @@ impl Trimmed {
             }
             Trimmed::Entries(range) => {
                 let stream = view.stream()?;
-                // An entry is unpacked before it is removed.
                 let entries = stream.range(range.start().0..=range.end().0, false);
-                let entries = entries.map(|it| {
-                    (unchanged.has(|| Some(it.body.peek())).then_some(4 * MEMBER_BYTES), (it.id, it.writer))
-                });
+                let entries = entries
+                    .map(|it| (unchanged.has(|| Some(it.body.peek())).then_some(0), (it.id, it.writer)));
                 let mut taken = Vec::new();
                 let next = take_part(entries.filter(|(_, it)| range.contains(it)), &mut taken);
                 part.stream.extend(taken.into_iter().map(|(id, writer)| Part::Entry(writer, id)));

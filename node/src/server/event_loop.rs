@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
+use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
 
 use super::ServeError;
@@ -28,7 +29,7 @@ use crate::api::redis::{Connections, Executor};
 use crate::cluster::TICK;
 use crate::cluster::replication::Outbox;
 use crate::db::Db;
-use crate::db::handle::{Answer, Handle, Message, NARROW_LANE};
+use crate::db::handle::{Alarm, Answer, Handle, Message, NARROW_LANE};
 use crate::db::inbox::Inbox;
 use crate::db::proposal::Protocol;
 use crate::system::{clock, thread_time};
@@ -36,8 +37,9 @@ use crate::tls::Tls;
 
 /// The maximum number of messages that one iteration handles before its fsync.
 const MAX_BATCH_MESSAGES: usize = 1_024;
-/// The time after which an iteration leaves the remaining messages to the next one.
-const MAX_ITERATION: Duration = Duration::from_millis(10);
+/// The bounds of the time after which an iteration leaves the remaining messages to the next one.
+const MIN_MESSAGE_TIME: Duration = Duration::from_millis(2);
+const MAX_MESSAGE_TIME: Duration = Duration::from_millis(10);
 /// The time for the frames of one link after which the clients are served first.
 const MAX_LINK_TIME: Duration = Duration::from_millis(10);
 /// The delay of a tick from which on it counts as a pause.
@@ -98,6 +100,7 @@ pub(crate) fn start(
     let listener = redis
         .map(|address| listen(address).map_err(|error| ServeError::listen(address.port(), error)))
         .transpose()?;
+    let (alarm, runtime) = (handle.alarm.clone(), runtime::Handle::current());
     // The interpreter of scripts has no locks, so it cannot move between threads.
     let event_loop = move || EventLoop {
         poll,
@@ -106,9 +109,13 @@ pub(crate) fn start(
         peers: Channels { all: BTreeMap::new(), since: begun },
         executor: Executor::default(),
         inbox,
+        alarm,
+        runtime,
         answers: Vec::new(),
+        batch: Vec::new(),
         later: Vec::new(),
         begun,
+        message_at: begun,
         tick_at: begun,
         settle_at: begun,
         tick_cpu: Duration::ZERO,
@@ -127,12 +134,18 @@ struct EventLoop {
     /// Runs the Redis commands of all nodes while this one leads the strong keyspace.
     executor: Executor,
     inbox: Inbox<Message>,
-    /// The answers to the requests of this iteration.
+    alarm: Arc<Alarm>,
+    /// The runtime of the HTTP clients.
+    runtime: runtime::Handle,
+    /// The answers to the work of this iteration, and those to its requests.
     answers: Vec<Answer>,
+    batch: Vec<Answer>,
     /// The answers that wait until everything is on the disk.
     later: Vec<Answer>,
     /// The origin of the monotonic clock.
     begun: Instant,
+    /// The time at which the last message was handled.
+    message_at: Instant,
     /// The time of the next tick, and the earliest one for settling a shard.
     tick_at: Instant,
     settle_at: Instant,
@@ -153,8 +166,9 @@ impl EventLoop {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
                 _ => {}
             }
-            self.db.set_time(self.uptime(), clock());
-            self.notice_pause();
+            let now = Instant::now();
+            self.db.set_time(self.uptime_at(now), clock());
+            self.notice_pause(now);
             if !self.is_over {
                 self.handle_events(&events);
             }
@@ -184,11 +198,15 @@ impl EventLoop {
     }
 
     fn uptime(&self) -> u64 {
-        self.begun.elapsed().as_millis() as u64
+        self.uptime_at(Instant::now())
     }
 
-    fn notice_pause(&mut self) {
-        let late = self.tick_at.elapsed();
+    fn uptime_at(&self, now: Instant) -> u64 {
+        (now - self.begun).as_millis() as u64
+    }
+
+    fn notice_pause(&mut self, now: Instant) {
+        let late = now.saturating_duration_since(self.tick_at);
         if late >= MIN_PAUSE {
             self.tick_at = Instant::now();
             self.db.cluster.set_uptime(self.uptime());
@@ -212,8 +230,9 @@ impl EventLoop {
             return Some(Duration::ZERO);
         }
         let needs_ticks = self.clients.is_some() || !self.db.is_dormant();
-        let tick = needs_ticks.then(|| self.tick_at.saturating_duration_since(Instant::now()));
-        tick.into_iter().chain(self.db.timeout(&self.peers, self.uptime())).min()
+        let now = Instant::now();
+        let tick = needs_ticks.then(|| self.tick_at.saturating_duration_since(now));
+        tick.into_iter().chain(self.db.timeout(&self.peers, self.uptime_at(now))).min()
     }
 
     /// Executes the requests that have arrived, first those of Redis clients.
@@ -233,22 +252,34 @@ impl EventLoop {
                 }
             }
         }
-        let begun = Instant::now();
+        self.handle_messages();
+    }
+
+    /// Handles messages for as long as everything else has taken since the last one. So they keep up with busy
+    /// clients and a slow fsync, and otherwise delay a client little.
+    fn handle_messages(&mut self) {
+        self.alarm.reset();
+        let mut deadline = None;
         for _ in 0..MAX_BATCH_MESSAGES {
-            // Redis clients are served again even while other nodes send many events.
-            if begun.elapsed() > MAX_ITERATION {
+            let Some(message) = self.inbox.take() else { break };
+            let now = Instant::now();
+            let end = *deadline.get_or_insert_with(|| {
+                now + (now - self.message_at).clamp(MIN_MESSAGE_TIME, MAX_MESSAGE_TIME)
+            });
+            // A message may have the reading of another clock, which was taken before this moment.
+            self.db.cluster.set_uptime(self.uptime_at(now));
+            self.handle_message(message);
+            self.message_at = Instant::now();
+            if self.message_at > end {
                 break;
             }
-            let Some(message) = self.inbox.take() else { break };
-            // A message may have the reading of another clock, which was taken before this moment.
-            self.db.cluster.set_uptime(self.uptime());
-            self.handle_message(message);
         }
     }
 
     fn handle_message(&mut self, message: Message) {
         match message {
             Message::Work(work) => self.answers.push(work(&mut self.db)),
+            Message::Request(work) => self.batch.push(work(&mut self.db)),
             Message::StoredWork(work) => {
                 self.db.keys.set_awaited(true);
                 self.later.push(work(&mut self.db));
@@ -271,7 +302,7 @@ impl EventLoop {
 
     /// Does the periodic work, which need not be done in every iteration.
     fn tick(&mut self) {
-        self.notice_pause();
+        self.notice_pause(Instant::now());
         (self.tick_at, self.tick_cpu) = (Instant::now() + TICK, thread_time());
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
         self.db.tick(time, [before, after]);
@@ -294,6 +325,12 @@ impl EventLoop {
         if let Some(clients) = &mut self.clients {
             clients.answer(self.poll.registry(), &mut self.db);
         }
+        // From this thread, each answer would wake the runtime with a system call.
+        if self.batch.len() > 1 {
+            let (batch, error) = (std::mem::take(&mut self.batch), self.db.keys.disk_error().cloned());
+            self.runtime.spawn(async move { batch.into_iter().for_each(|answer| answer(error.as_ref())) });
+        }
+        self.answers.extend(self.batch.pop());
         self.answers.drain(..).for_each(|answer| answer(self.db.keys.disk_error()));
         if self.db.is_durable() {
             self.later.drain(..).for_each(|answer| answer(None));
@@ -302,8 +339,8 @@ impl EventLoop {
 
     fn replicate(&mut self) {
         self.drop_closed();
-        self.db.cluster.set_uptime(self.uptime());
         self.peers.since = Instant::now();
+        self.db.cluster.set_uptime(self.uptime_at(self.peers.since));
         self.db.replicate(&mut self.peers);
     }
 

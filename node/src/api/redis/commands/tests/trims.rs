@@ -49,7 +49,7 @@ impl Node {
             assert!(self.db.keys.must_await_removal(Some(b"k"), false));
             let before = len(self);
             self.db.keys.remove_any(1, u64::MAX);
-            assert!(before - len(self) <= MAX_REMOVED_MEMBERS + 10);
+            assert!(before - len(self) <= MAX_REMOVED_MEMBERS / 4 + 10);
         }
         self.db.keys.assert_invariants();
     }
