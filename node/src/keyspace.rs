@@ -342,7 +342,9 @@ impl Keyspace {
 
     /// Ends a request. Other nodes see all of its writes to a shard, or none.
     pub(crate) fn end_request(&mut self) {
-        self.compact_rewrites();
+        if !self.rewrites.is_empty() {
+            self.compact_rewrites();
+        }
         if self.written.len() > 1 {
             let shards = self.written.iter().map(|(shard, _)| *shard);
             self.coupled.extend(shards.filter(|shard| self.unstored.contains(*shard)));
@@ -413,22 +415,34 @@ impl Keyspace {
 
     /// Returns the entry of a key, unless it has expired.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
+        self.look_up(key, |entry| Some(self.unpack(key, entry)).filter(|it| it.view().is_live(self.now)))
+    }
+
+    /// Returns the expiry of a key, or [`NEVER`]; `None` if there is no such key. A value without one stays packed.
+    pub(crate) fn expires_at(&self, key: &[u8]) -> Option<u64> {
+        self.look_up(key, |entry| {
+            if entry.is_packed() && !entry.is_flagged() {
+                return Some(NEVER);
+            }
+            let view = self.unpack(key, entry).view();
+            view.kind().map(|_| view.expires_at()).filter(|at| *at > self.now)
+        })
+    }
+
+    /// Reads an entry unless it is hidden, and records the use.
+    fn look_up<'a, T>(&'a self, key: &[u8], read: impl FnOnce(&'a Packed<Entry>) -> Option<T>) -> Option<T> {
         debug_assert!(self.loaded.contains(self.of(key)), "the shard is closed");
-        let entry = self.entry(self.of(key), key);
-        let entry = entry.filter(|entry| entry.view().is_live(self.now) && !self.is_hidden(key));
-        self.last_lookup.set(Some(entry.is_some()));
-        entry.inspect(|_| self.record_use(key))
+        let found = self.find(self.of(key), key).and_then(read).filter(|_| !self.is_hidden(key));
+        self.last_lookup.set(Some(found.is_some()));
+        found.inspect(|_| self.record_use(key))
     }
 
-    /// Returns an entry of a shard, whether it is visible or not. It stays unpacked for a while.
+    /// Returns an entry of a shard, whether it is visible or not.
     pub(crate) fn entry(&self, shard: usize, key: &[u8]) -> Option<&Entry> {
-        let entry = self.find(shard, key)?;
-        if entry.is_packed() {
-            self.pack_later(key, entry.get().view().began());
-        }
-        Some(entry.get())
+        self.find(shard, key).map(|entry| self.unpack(key, entry))
     }
 
+    #[inline]
     fn find(&self, shard: usize, key: &[u8]) -> Option<&Packed<Entry>> {
         // Short keys are compared faster than slices.
         Blob::short(key).map_or_else(|| self.all[shard].get(key), |key| self.all[shard].get(&key))
@@ -485,7 +499,7 @@ impl Keyspace {
     }
 
     pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.get(key).is_some()
+        self.expires_at(key).is_some()
     }
 
     /// Writes to a key. If it is invisible, the write finds it empty.
@@ -585,23 +599,51 @@ impl Keyspace {
     /// if another node concurrently removes the expired key, this write survives the removal, and
     /// must expire as well.
     fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        let is_sequential = self.is_sequential;
-        self.write(key, |entry| {
+        let Ok(value) = self.try_update(key, |entry| Ok::<R, Infallible>(write(entry)));
+        value
+    }
+
+    /// Does the same with a function that checks the value first, and fails before it writes. That saves a search for the key.
+    fn try_update<R, E>(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(&mut Handle<'_, Entry>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let (is_sequential, writes) = (self.is_sequential, self.writes);
+        let result = self.write(key, |entry| {
             let expires_at = if is_sequential { NEVER } else { view(entry).expires_at() };
-            let value = write(entry);
+            let value = write(entry)?;
             // The write has removed the last member.
             if view(entry).kind().is_none() {
                 delete(entry);
             } else if expires_at != NEVER {
                 expire(entry, expires_at);
             }
-            value
-        })
+            Ok(value)
+        });
+        // A refusal must not wait for the disk or for a quorum.
+        result.inspect_err(|_| self.writes = writes)
     }
 
     /// Does the same for the members of a collection.
     fn update_members<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Collections>) -> R) -> R {
         self.update(key, |entry| entry.more.edit(write))
+    }
+
+    /// Does the same unless the key has a value for which `has_type` returns false.
+    fn update_collection<R>(
+        &mut self,
+        key: &[u8],
+        has_type: impl FnOnce(View<'_>) -> bool,
+        write: impl FnOnce(&mut Handle<'_, Collections>) -> R,
+    ) -> Result<R, Error> {
+        self.try_update(key, |entry| {
+            if has_type(view(entry)) || view(entry).kind().is_none() {
+                Ok(entry.more.edit(write))
+            } else {
+                Err(Error::WrongType)
+            }
+        })
     }
 
     fn write_within(

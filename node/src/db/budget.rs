@@ -155,7 +155,7 @@ pub(crate) fn size_from_samples(view: View<'_>, samples: usize) -> usize {
     let parts = fields.chain(view.stream().into_iter().flat_map(Stream::sizes));
     let measured: usize = members.chain(items).map(|bytes| bytes.len()).chain(parts).take(samples).sum();
     let contents = if view.len() > samples { measured / samples * view.len() } else { measured };
-    (1 + view.len()) * ELEMENT_BYTES + view.text().map_or(0, |text| text.len()) + contents
+    (1 + view.len()) * ELEMENT_BYTES + view.text_size() + contents
 }
 
 /// The memory of the process, in bytes. Measuring it takes too long for each write.

@@ -52,6 +52,7 @@ impl<const SHORT: usize> Bytes<SHORT> {
     pub(crate) const EMPTY: Self = Bytes(Form::Short { len: 0, bytes: [0; SHORT] });
 
     /// Returns a text without an allocation; `None` if it is too long for that.
+    #[inline]
     pub(crate) fn short(text: &[u8]) -> Option<Self> {
         let mut bytes = [0; SHORT];
         bytes.get_mut(..text.len())?.copy_from_slice(text);

@@ -476,6 +476,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the type; `None` if there is no value.
+    #[inline]
     pub(crate) fn kind(self) -> Option<Kind> {
         if self.text.is_some_and(|text| !text.is_empty()) || self.has_increments() {
             return Some(Kind::Text);

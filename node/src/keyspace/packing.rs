@@ -1,4 +1,4 @@
-//! Small collections are [packed](rejoin::codec::Packed) into one string, as in Redis's listpacks.
+//! Small collections are [packed](Packed) into one string, as in Redis's listpacks.
 //!
 //! A request unpacks its keys, and walks such as `SCAN` and snapshots read copies. Packing a value after each
 //! use would double the time of `HGET`. So there are two ways back:
@@ -10,7 +10,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use rejoin::codec::Pack;
+use rejoin::codec::{Pack, Packed};
 use rejoin::kernel::{DotMap, Newtype};
 
 use super::Keyspace;
@@ -22,7 +22,8 @@ const MAX_BYTES: usize = 512;
 /// The bytes that an increment counts as. A hot counter has thousands until they are settled.
 const INCREMENT_BYTES: usize = 16;
 /// The milliseconds for which a value is new. Clients often build one with several commands.
-const NEW_FOR: u64 = 1_000;
+/// Each use in that time may pack it again, so it is short.
+const NEW_FOR: u64 = 100;
 /// The number of keys in a batch. Their paths in the tree are still in the processor's cache.
 const BATCH: usize = if cfg!(test) { 1 } else { 64 };
 /// The work of the sweep in a tick, and that for a collection. Any other key counts as 1.
@@ -72,6 +73,15 @@ impl Pack for Entry {
 impl Keyspace {
     pub(crate) fn set_memory_short(&mut self, is_short: bool) {
         self.packing.is_memory_short = is_short;
+    }
+
+    /// Returns the entry of a key. It stays unpacked for a while.
+    #[inline]
+    pub(super) fn unpack<'a>(&self, key: &[u8], entry: &'a Packed<Entry>) -> &'a Entry {
+        if entry.is_packed() {
+            self.pack_later(key, entry.get().view().began());
+        }
+        entry.get()
     }
 
     /// Notes that a small collection, whose value began at a time, is unpacked.
@@ -158,9 +168,12 @@ mod tests {
         keys.now += NEW_FOR;
         keys.pop(b"many", End::Left, 1).unwrap();
         keys.push(b"list", End::Left, &[&b"a"[..]; 15]).unwrap();
-        assert!(keys.has(b"set") && keys.iter(Database::default(), keys.sharding.all()).count() == 7);
+        assert!(
+            keys.get(b"set").is_some() && keys.iter(Database::default(), keys.sharding.all()).count() == 7
+        );
+        assert!(keys.has(b"hash"));
         keys.set_memory_short(true);
-        assert!(keys.has(b"zset"));
+        assert!(keys.get(b"zset").is_some());
         assert_eq!(packed(&mut keys), ["hash", "zset"]);
         keys.pack_some();
         assert_eq!(packed(&mut keys), ["hash", "many", "set", "zset"]);

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::keyspace::murmur::murmur;
 
 const INDEX_BITS: u32 = 14;
-const REGISTERS: usize = 1 << INDEX_BITS;
+pub(super) const REGISTERS: usize = 1 << INDEX_BITS;
 /// The greatest value that an element gives a register.
 const MAX_VALUE: usize = 65 - INDEX_BITS as usize;
 const HEADER_BYTES: usize = 16;
@@ -119,7 +119,8 @@ pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> 
 }
 
 pub(super) fn list(registers: impl IntoIterator<Item = Register>) -> Vec<u8> {
-    registers.into_iter().flat_map(|(index, value)| [(index >> 8) as u8, index as u8, value]).collect()
+    let entries = registers.into_iter().map(|(index, value)| [(index >> 8) as u8, index as u8, value]);
+    entries.collect::<Vec<_>>().into_flattened()
 }
 
 /// Returns the registers in a [`list`].
@@ -132,7 +133,7 @@ fn listed([high, low, value]: [u8; 3]) -> Register {
 }
 
 pub(super) fn pack(values: &[u8]) -> Vec<u8> {
-    values.as_chunks().0.iter().copied().flat_map(pack_four).collect()
+    values.as_chunks().0.iter().copied().map(pack_four).collect::<Vec<_>>().into_flattened()
 }
 
 fn pack_four([a, b, c, d]: [u8; 4]) -> [u8; 3] {
@@ -197,28 +198,33 @@ impl HyperLogLog {
 
     /// Returns the string. Its cached count is always marked as stale.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let sparse = if self.is_dense { None } else { self.sparse() };
+        let sparse = if self.is_dense { None } else { sparse(self.used()) };
         sparse.unwrap_or_else(|| [b"HYLL\0", &EMPTY[5..HEADER_BYTES], &pack(&self.values)].concat())
     }
+}
 
-    /// Returns the sparse string; `None` if it is too long, or cannot hold a value.
-    fn sparse(&self) -> Option<Vec<u8>> {
-        let mut text = EMPTY[..HEADER_BYTES].to_vec();
-        for run in self.values.chunk_by(|a, b| a == b) {
-            match (run[0], run.len() as u16 - 1) {
-                (0, more @ ..64) => text.push(more as u8),
-                (0, more) => text.extend((1 << 14 | more).to_be_bytes()),
-                (value @ ..=32, _) => {
-                    text.extend(run.chunks(4).map(|run| 128 | (value - 1) << 2 | (run.len() as u8 - 1)));
-                }
-                _ => return None,
-            }
-            if text.len() > MAX_SPARSE_BYTES {
-                return None;
-            }
+/// Returns the sparse string for the registers that are not 0, in order; `None` if it is too long, or cannot hold a value.
+pub(super) fn sparse(registers: impl Iterator<Item = Register>) -> Option<Vec<u8>> {
+    let put_zeros = |text: &mut Vec<u8>, len: u16| match len {
+        0 => {}
+        1..=64 => text.push(len as u8 - 1),
+        _ => text.extend((1 << 14 | (len - 1)).to_be_bytes()),
+    };
+    let (mut text, mut next) = (EMPTY[..HEADER_BYTES].to_vec(), 0);
+    for (index, value) in registers {
+        if value > 32 || text.len() > MAX_SPARSE_BYTES {
+            return None;
         }
-        Some(text)
+        put_zeros(&mut text, index - next);
+        let run = 128 | (value - 1) << 2;
+        match text[HEADER_BYTES..].last_mut() {
+            Some(last) if index == next && (run..run + 3).contains(last) => *last += 1,
+            _ => text.push(run),
+        }
+        next = index + 1;
     }
+    put_zeros(&mut text, REGISTERS as u16 - next);
+    Some(text).filter(|text| text.len() <= MAX_SPARSE_BYTES)
 }
 
 impl Default for HyperLogLog {
@@ -270,4 +276,19 @@ fn tau(share: f64) -> f64 {
         (before, sum) = (sum, sum - (1.0 - root).powi(2) * weight);
     }
     sum / 3.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sparse_form_has_runs_of_up_to_four_values() {
+        let runs = |registers: &[Register]| Some(sparse(registers.iter().copied())?.split_off(HEADER_BYTES));
+        assert_eq!(sparse([].into_iter()).unwrap(), EMPTY);
+        assert_eq!(runs(&[0, 1, 2, 3, 4].map(|index| (index, 1))).unwrap(), [0x83, 0x80, 0x7f, 0xfa]);
+        // The second byte of the first run looks like the value after it.
+        assert_eq!(runs(&[(129, 1), (16_383, 32)]).unwrap(), [0x40, 0x80, 0x80, 0x7f, 0x7c, 0xfc]);
+        assert_eq!(runs(&[(7, 33)]), None);
+    }
 }

@@ -21,7 +21,8 @@ use rejoin::observe::{Comparison, Diff, Observe};
 use smallvec::SmallVec;
 
 use super::hyperloglog::{
-    DENSE_BYTES, HyperLogLog, Register, Run, count_of, entries, list, pack, raise, raise_packed, used,
+    DENSE_BYTES, HyperLogLog, REGISTERS, Register, Run, count_of, entries, list, pack, raise, raise_packed,
+    sparse, used,
 };
 use super::{Blob, View};
 use crate::error::Error;
@@ -49,9 +50,12 @@ impl Registers {
     /// Raises some registers, which are in order, of the text with a time.
     pub(crate) fn raise(registers: &mut Edit<'_, Registers>, time: Ticks, new: &[Register]) {
         let first = || registers.versions(time, FIRST);
-        if first().map(|part| part.len()).sum::<usize>() + 3 * new.len() < PACKED_BYTES {
-            let all = highest(first().flat_map(|part| entries(part)).chain(new.iter().copied()).collect());
-            return registers.inner().entry((time, FIRST)).write(list(all).into());
+        let size = first().map(|part| part.len()).sum::<usize>() + 3 * new.len();
+        if size < PACKED_BYTES {
+            let mut all = Vec::with_capacity(size / 3);
+            first().for_each(|part| all.extend(entries(part)));
+            all.extend(new);
+            return registers.inner().entry((time, FIRST)).write(list(highest(all)).into());
         }
         for new in new.chunk_by(|a, b| block_of(a.0) == block_of(b.0)) {
             let block = block_of(new[0].0);
@@ -160,20 +164,35 @@ impl<'a> Sketch<'a> {
 
     /// Estimates the number of different elements. `O(1)` unless a register has changed since the last call.
     pub(crate) fn count(&self) -> i64 {
-        if let (None, Run::Listed(text)) = (self.registers, &self.text) {
-            return count_of(&highest(self.created().chain([&**text]).flat_map(entries).collect()));
-        }
+        let count = || self.listed().map_or_else(|| self.read().count(), |few| count_of(&few));
         let Some(registers) = self.registers.filter(|_| !self.has_changed_text) else {
-            return self.read().count();
+            return count();
         };
         let mut kept = registers.count.lock().unwrap_or_else(PoisonError::into_inner);
         kept.take_if(|(times, _)| *times != self.times);
-        kept.get_or_insert_with(|| (self.times.clone(), self.read().count())).1
+        kept.get_or_insert_with(|| (self.times.clone(), count())).1
     }
 
     /// Returns the string; `None` if it is still the one that was set.
     pub(super) fn changed_string(&self) -> Option<Vec<u8>> {
-        self.runs().next().map(|_| self.read().encode())
+        self.runs().next()?;
+        self.listed().and_then(|few| sparse(few.into_iter())).or_else(|| Some(self.read().encode()))
+    }
+
+    /// Returns the registers that are not 0, in order, if sorting them is faster than visiting all.
+    fn listed(&self) -> Option<Vec<Register>> {
+        let Run::Listed(text) = &self.text else { return None };
+        if self.registers.is_some_and(|registers| !registers.is_small()) {
+            return None;
+        }
+        let mut all: Vec<Register> = entries(text).collect();
+        for run in self.runs() {
+            let Run::Listed(list) = run else { return None };
+            all.extend(entries(&list));
+        }
+        // The lists may come from a peer.
+        all.retain(|(index, value)| usize::from(*index) < REGISTERS && *value > 0);
+        Some(highest(all))
     }
 
     /// Returns the lists of the registers with which nodes have created the key.
@@ -187,6 +206,19 @@ impl<'a> Sketch<'a> {
         let raised =
             applying.flat_map(|((_, index), versions)| versions.values().map(|part| run(*index, part)));
         self.created().map(|list| Run::Listed(list.into())).chain(raised)
+    }
+}
+
+impl View<'_> {
+    /// Returns the length of the text. That of a HyperLogLog is estimated, since its string would have to be encoded.
+    pub(crate) fn text_size(self) -> usize {
+        match self.written().filter(|text| text.is_implicit() && self.large().is_none()) {
+            Some(text) => {
+                let size = text.base().len() + text.bytes.len() + self.registers().map_or(0, Registers::size);
+                size.min(DENSE_BYTES)
+            }
+            None => self.text().map_or(0, |text| text.len()),
+        }
     }
 }
 

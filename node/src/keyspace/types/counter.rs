@@ -8,21 +8,26 @@
 
 use std::borrow::Cow;
 
+use rejoin::kernel::Handle;
+
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{float, respelled};
-use crate::keyspace::entry::{Entry, Kind, NEVER, Part, StringValue, View, add, rewrite, set};
+use crate::keyspace::entry::{Entry, Kind, NEVER, Part, StringValue, add, rewrite, set, view};
 
 impl Keyspace {
     /// Adds an integer. Returns the sum.
     pub(crate) fn increment(&mut self, key: &[u8], by: i64) -> Result<i64, Error> {
-        let old = self.get(key).map(Entry::view);
-        if old.is_some_and(|view| view.kind() != Some(Kind::Text)) {
-            return Err(Error::WrongType);
-        }
-        let sum = old.map_or(Some(0), View::whole).ok_or(Error::NotInteger)?.checked_add(by);
-        let sum = sum.ok_or(Error::Overflow)?;
-        self.add_to_string(key, (by, None), old.is_none());
+        let sum = self.try_update(key, |entry| {
+            let old = match view(entry).kind() {
+                None => 0,
+                Some(Kind::Text) => view(entry).whole().ok_or(Error::NotInteger)?,
+                Some(_) => return Err(Error::WrongType),
+            };
+            let sum = old.checked_add(by).ok_or(Error::Overflow)?;
+            add_to_string(entry, by, None);
+            Ok(sum)
+        })?;
         self.notify(b'$', "incrby", key);
         Ok(sum)
     }
@@ -36,23 +41,21 @@ impl Keyspace {
         {
             return Err(Error::NotFinite);
         }
-        let (by, is_new) = (Part::parse(by), old.is_none());
+        let by = Part::parse(by);
         match old.filter(|_| by.is_none()).and_then(|old| respelled(&old)) {
             Some(text) => self.write(key, |entry| rewrite(entry, text.into_bytes())),
-            None => self.add_to_string(key, (0, by), is_new),
+            None => self.update(key, |entry| add_to_string(entry, 0, by)),
         }
         self.notify(b'$', "incrbyfloat", key);
         Ok(self.text(key)?.unwrap_or_default())
     }
+}
 
-    fn add_to_string(&mut self, key: &[u8], (whole, part): (i64, Option<Part>), is_new: bool) {
-        self.update(key, |entry| {
-            if whole != 0 || part.is_some() {
-                entry.extras.edit(|extras| add(&mut extras.added, whole, part));
-            } else if is_new {
-                // Adding 0 creates no event, but must create the key.
-                set(entry, StringValue::new(&b"0"[..], NEVER));
-            }
-        });
+fn add_to_string(entry: &mut Handle<'_, Entry>, whole: i64, part: Option<Part>) {
+    if whole != 0 || part.is_some() {
+        entry.extras.edit(|extras| add(&mut extras.added, whole, part));
+    } else if view(entry).kind().is_none() {
+        // Adding 0 creates no event, but must create the key.
+        set(entry, StringValue::new(&b"0"[..], NEVER));
     }
 }

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{float, integer, respelled};
-use crate::keyspace::entry::{Field, Part, add, set_field};
+use crate::keyspace::entry::{Field, Part, View, add, set_field};
 
 impl Keyspace {
     /// Returns the value of a field.
@@ -21,12 +21,12 @@ impl Keyspace {
 
     /// Sets fields to values. Returns the number of new ones.
     pub(crate) fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Error> {
-        self.hash(key)?;
-        let new = self.update_members(key, |more| {
+        let is_hash = |old: View<'_>| old.hash().is_some();
+        let new = self.update_collection(key, is_hash, |more| {
             let before = more.hash.len();
             pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
             more.hash.len() - before
-        });
+        })?;
         self.notify(b'h', "hset", key);
         Ok(new)
     }

@@ -16,6 +16,8 @@ use crate::keyspace::entry::{StringValue, raise_registers, set};
 
 /// The maximum number of registers in the text of a new key. With so few, its creation is one event.
 const MAX_CREATED_REGISTERS: usize = 12;
+/// The number of registers whose searches take as long as reading all.
+const MAX_SEARCHED_REGISTERS: usize = 256;
 
 impl Keyspace {
     pub(crate) fn sketch(&self, key: &[u8]) -> Result<Option<Sketch<'_>>, Error> {
@@ -29,9 +31,15 @@ impl Keyspace {
         registers: impl Iterator<Item = Register>,
     ) -> Result<bool, Error> {
         let old = self.sketch(key)?;
-        let registers: Vec<Register> = registers
-            .filter(|(index, value)| old.as_ref().is_none_or(|old| old.get(*index) < *value))
-            .collect();
+        let mut registers: Vec<Register> = registers.collect();
+        match &old {
+            Some(old) if registers.len() > MAX_SEARCHED_REGISTERS => {
+                let all = old.read();
+                registers.retain(|(index, value)| all.values()[usize::from(*index)] < *value);
+            }
+            Some(old) => registers.retain(|(index, value)| old.get(*index) < *value),
+            None => {}
+        }
         let is_new = old.is_none();
         drop(old);
         if !is_new && registers.is_empty() {

@@ -11,7 +11,7 @@ use rejoin::kernel::DotMap;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, Item, ListPosition};
+use crate::keyspace::entry::{Blob, Item, ListPosition, View};
 
 pub(crate) type Items = DotMap<ListPosition, Item>;
 
@@ -49,11 +49,11 @@ pub(super) fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
 impl Keyspace {
     /// Adds items at an end. Returns the length of the list.
     pub(crate) fn push(&mut self, key: &[u8], end: End, items: &[&[u8]]) -> Result<usize, Error> {
-        self.list(key)?;
-        let len = self.update_members(key, |more| {
+        let is_list = |old: View<'_>| old.list().is_some();
+        let len = self.update_collection(key, is_list, |more| {
             items.iter().for_each(|item| add(&mut more.list, end, item));
             more.list.len()
-        });
+        })?;
         self.notify(b'l', end.events()[0], key);
         self.signal_ready(key);
         Ok(len)

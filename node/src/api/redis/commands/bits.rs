@@ -99,12 +99,14 @@ fn bits(args: &[&[u8]], len: usize) -> Outcome<Range<usize>> {
 }
 
 fn ones(text: &[u8], range: Range<usize>) -> usize {
-    // Whole bytes are counted at once, and the bits at both ends one by one.
+    // Whole words and bytes are counted at once, and the bits at both ends one by one.
     let (first, last) = (range.start.div_ceil(8), range.end / 8);
     if first >= last {
         return range.filter(|at| bit(text, *at)).count();
     }
-    let whole: usize = text[first..last].iter().map(|byte| byte.count_ones() as usize).sum();
+    let (words, bytes) = text[first..last].as_chunks();
+    let words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones() as usize);
+    let whole: usize = words.chain(bytes.iter().map(|byte| byte.count_ones() as usize)).sum();
     let edges = (range.start..first * 8).chain(last * 8..range.end);
     whole + edges.filter(|at| bit(text, *at)).count()
 }
@@ -144,9 +146,8 @@ fn position(call: &mut Call<'_>) -> Outcome {
     let skipped = if wanted { 0 } else { u8::MAX };
     let found = search(&text, &range, |first, bytes, range| {
         let mut at = range.start;
-        // A byte without the wanted bit is skipped as a whole.
         while at < range.end && bit(bytes, at) != wanted {
-            at += if at.is_multiple_of(8) && bytes[at / 8] == skipped { 8 } else { 1 };
+            at += if at.is_multiple_of(8) { (8 * run_len(&bytes[at / 8..], skipped)).max(1) } else { 1 };
         }
         (at < range.end).then_some(first + at)
     });
@@ -159,30 +160,35 @@ fn position(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
+/// Returns how often a byte is repeated at the start.
+fn run_len(bytes: &[u8], byte: u8) -> usize {
+    let whole = 16 * bytes.as_chunks().0.iter().take_while(|word| **word == [byte; 16]).count();
+    whole + bytes[whole..].iter().take_while(|other| **other == byte).count()
+}
+
+/// Combines texts byte by byte. As in Redis, zeros follow those that are shorter than `len`.
+fn fold(texts: &[Text<'_>], len: usize, with: impl Fn(u8, u8) -> u8) -> Vec<u8> {
+    let mut all = texts[0].get(0..len).into_owned();
+    all.resize(len, 0);
+    for text in &texts[1..] {
+        let (both, rest) = all.split_at_mut(text.len());
+        both.iter_mut().zip(&*text.get(0..len)).for_each(|(into, byte)| *into = with(*into, *byte));
+        rest.iter_mut().for_each(|into| *into = with(*into, 0));
+    }
+    all
+}
+
 fn combine(call: &mut Call<'_>) -> Outcome {
     let (how, to) = (call.word(1), call.args[2]);
     let texts = call.args[3..].iter().map(|key| Ok(call.db.keys.string(key)?.unwrap_or_default()));
     let texts: Vec<_> = texts.collect::<Outcome<_>>()?;
     let len = texts.iter().map(|text| text.len()).max().unwrap_or_default();
-    // As in Redis, zeros follow the shorter texts.
-    let byte = |text: &[u8], at: usize| text.get(at).copied().unwrap_or_default();
     let combined: Vec<u8> = match how.as_str() {
         "not" if texts.len() == 1 => texts[0].get(0..len).iter().map(|byte| !byte).collect(),
         "not" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
-        "and" | "or" | "xor" => {
-            let with = |a: u8, b: u8| match how.as_str() {
-                "and" => a & b,
-                "or" => a | b,
-                _ => a ^ b,
-            };
-            let mut first = texts[0].get(0..len).into_owned();
-            first.resize(len, 0);
-            texts[1..].iter().fold(first, |mut all: Vec<u8>, text| {
-                let text = text.get(0..len);
-                all.iter_mut().enumerate().for_each(|(at, into)| *into = with(*into, byte(&text, at)));
-                all
-            })
-        }
+        "and" => fold(&texts, len, |a, b| a & b),
+        "or" => fold(&texts, len, |a, b| a | b),
+        "xor" => fold(&texts, len, |a, b| a ^ b),
         _ => return Err(SYNTAX.into()),
     };
     // As in Redis, an empty result removes the key.

@@ -130,7 +130,7 @@ fn expire_in(call: &mut Call<'_>, unit: Unit) -> Outcome {
     if if_later && if_sooner {
         return Err("ERR GT and LT options at the same time are not compatible".into());
     }
-    let old = call.view(key).map(|view| view.expires_at());
+    let old = call.db.keys.expires_at(key);
     let is_set = old.is_some_and(|old| {
         let is_volatile = old != NEVER;
         (!if_new || !is_volatile)
@@ -147,7 +147,7 @@ fn expire_in(call: &mut Call<'_>, unit: Unit) -> Outcome {
 }
 
 fn persist(call: &mut Call<'_>) -> Outcome {
-    let is_volatile = call.view(call.args[1]).is_some_and(|view| view.expires_at() != NEVER);
+    let is_volatile = call.db.keys.expires_at(call.args[1]).is_some_and(|at| at != NEVER);
     if is_volatile {
         call.expire(call.args[1], NEVER);
     }
@@ -156,7 +156,7 @@ fn persist(call: &mut Call<'_>) -> Outcome {
 }
 
 fn time(call: &mut Call<'_>, unit: Unit) -> Outcome {
-    let answer = match call.view(call.args[1]).map(|view| view.expires_at()) {
+    let answer = match call.db.keys.expires_at(call.args[1]) {
         // As in Redis, -2 stands for a missing key, and -1 for one that does not expire.
         None => -2,
         Some(NEVER) => -1,

@@ -11,6 +11,7 @@ mod cursors;
 
 use std::borrow::Cow;
 
+use rejoin::Total;
 use rejoin::kernel::{DotMap, Newtype};
 
 pub(crate) use self::cursors::Cursors;
@@ -55,7 +56,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 page.of(scores, MAX_SMALL_MEMBERS, |field| Some(text_of(field.score()).into_bytes().into()));
             // Libraries rely on the order in which Redis returns a small sorted set.
             let score = |text: &Option<Vec<u8>>| text.as_deref().and_then(float).unwrap_or_default();
-            found.sort_by(|(_, a), (_, b)| score(a).total_cmp(&score(b)));
+            found.sort_by_cached_key(|(_, text)| Total::new(score(text)));
             Ok((found, next))
         })
     }),

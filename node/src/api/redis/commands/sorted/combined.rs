@@ -73,29 +73,25 @@ impl<'a> Source<'a> {
         all.map(|(member, score)| (member, self.weighted(score)))
     }
 
+    fn members(&self) -> impl Iterator<Item = &'a Blob> {
+        self.sorted.into_iter().flatten().map(|(member, _)| member).chain(self.set.into_iter().flatten())
+    }
+
+    fn contains(&self, member: &Blob) -> bool {
+        self.sorted.is_some_and(|sorted| sorted.get(member).is_some())
+            || self.set.is_some_and(|set| set.contains(member))
+    }
+
+    /// Returns a weighted score. As in Redis, infinity times 0 is left to the aggregate here.
     fn score(&self, member: &Blob) -> Option<f64> {
         let score = self.sorted.and_then(|sorted| sorted.get(member)).map(Field::score);
-        score.or_else(|| self.set?.contains(member).then_some(1.0)).map(|score| self.weighted(score))
+        score.or_else(|| self.set?.contains(member).then_some(1.0)).map(|score| score * self.weight)
     }
 
     fn weighted(&self, score: f64) -> f64 {
         // As in Redis, infinity times 0 is 0.
         Some(score * self.weight).filter(|score| !score.is_nan()).unwrap_or_default()
     }
-}
-
-/// Returns the members that all sets have. The smallest set bounds the number of lookups.
-fn common<'a>(
-    sets: &[Source<'a>],
-    aggregate: Aggregate,
-    goes_on: impl Fn(&(&Blob, f64)) -> bool,
-) -> impl Iterator<Item = (&'a Blob, f64)> {
-    let smallest = sets.iter().min_by_key(|set| set.len());
-    smallest.into_iter().flat_map(Source::iter).take_while(goes_on).filter_map(move |(member, _)| {
-        let mut scores = sets.iter().map(|set| set.score(member));
-        let first = scores.next()??;
-        Some((member, scores.try_fold(first, |sum, score| Some(aggregate.of(sum, score?)))?))
-    })
 }
 
 /// Combines the sets of some keys. Returns the members by score, and whether the scores are wanted.
@@ -142,7 +138,13 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
             }
             all.into_iter().map(row).collect()
         }
-        Combined::Intersection => common(&sets, aggregate, in_time).map(row).collect(),
+        Combined::Intersection => {
+            let common = sets[0].iter().take_while(in_time).filter_map(|(member, first)| {
+                let add = |sum, set: &Source<'_>| Some(aggregate.of(sum, set.score(member)?));
+                Some((member, sets[1..].iter().try_fold(first, add)?))
+            });
+            common.map(row).collect()
+        }
         Combined::Difference => {
             // A lookup in each of many small sets would take longer than reading them.
             let (small, large): (Vec<_>, Vec<_>) =
@@ -152,7 +154,7 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
                 small.into_iter().flat_map(Source::iter).take_while(in_time).map(|(member, _)| member),
             );
             let is_left = |(member, _): &(&Blob, f64)| {
-                !gone.contains(member) && large.iter().all(|set| set.score(member).is_none())
+                !gone.contains(member) && large.iter().all(|set| !set.contains(member))
             };
             sets[0].iter().take_while(in_time).filter(is_left).map(row).collect()
         }
@@ -182,8 +184,11 @@ pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     let max = limit_option(options)?;
     // A request can name a large set many times.
     let sets = BTreeSet::from_iter(keys).into_iter().map(|key| Source::of(call, key, 1.0));
-    let sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
-    let count = common(&sets, Aggregate::Sum, |_| true).take(max).count();
+    let mut sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
+    // The smallest set bounds the number of lookups.
+    sets.sort_by_key(Source::len);
+    let is_common = |member: &&Blob| sets[1..].iter().all(|set| set.contains(member));
+    let count = sets[0].members().filter(is_common).take(max).count();
     call.reply.number(count);
     Ok(())
 }

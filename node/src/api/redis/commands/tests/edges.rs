@@ -10,6 +10,11 @@ fn edge_cases_are_answered_as_in_redis() {
         ("SET k hello; BITCOUNT k 0 -100", "3"),
         ("SET k hello; BITCOUNT k -100 -200", "0"),
         ("SET k hello; BITPOS k 1 -100 -200", "1"),
+        ("SETBIT k 3 1; SETBIT k 1003 1; SETBIT k 5000 0; BITPOS k 1 4 -1 BIT", "1003"),
+        ("SETBIT k 1003 1; BITOP NOT k k; BITPOS k 0", "1003"),
+        ("SETBIT k 1003 1; BITOP NOT k k; BITCOUNT k 5 1004 BIT", "999"),
+        ("SET a hello; SET b he; BITOP AND k a b; BITCOUNT k", "7"),
+        ("SET a hello; SET b he; BITOP OR k b a none; GET k", "hello"),
         ("BITFIELD k OVERFLOW SAT SET u8 0 -1 GET u8 0", "0 255"),
         ("BITFIELD k OVERFLOW SAT INCRBY u8 0 -1", "0"),
         ("INCRBYFLOAT k 1e22", "10000000000000000000000"),
@@ -32,6 +37,8 @@ fn edge_cases_are_answered_as_in_redis() {
         ("SADD k 10 9 100 -1; SSCAN k 0 COUNT 1", "0 -1 9 10 100"),
         ("SADD k 10 9 a; SADD l 9 10; SINTER k l", "9 10"),
         ("ZADD k inf a; ZADD l -inf a 0 b; ZUNION 3 k l k WITHSCORES", "a 0 b 0"),
+        ("ZADD k 2 a; ZADD l inf a 1 b; ZINTER 2 k l WEIGHTS 1 0 WITHSCORES", "a 0"),
+        ("ZADD k 2 a; ZADD l inf a 1 b; ZINTER 2 k l WEIGHTS 1 0 AGGREGATE MIN WITHSCORES", "a 2"),
         ("ZADD k 1.5 a 2 b; ZREVRANK k a WITHSCORE", "1 1.5"),
         ("GEORADIUSBYMEMBER k a -1 parsec", ""),
         ("MEMORY HELP", "MEMORY DOCTOR MEMORY USAGE"),
@@ -49,6 +56,24 @@ fn edge_cases_are_answered_as_in_redis() {
 }
 
 #[test]
+fn a_refused_write_makes_no_event_and_ends_no_watch() {
+    for (value, write, error) in [
+        ("SADD k a", "HSET k f v", "-WRONGTYPE"),
+        ("SET k a", "RPUSH k a", "-WRONGTYPE"),
+        ("HSET k f 1", "INCR k", "-WRONGTYPE"),
+        ("SET k a", "INCR k", "-ERR value is not"),
+        ("INCRBY k 9223372036854775807", "INCR k", "-ERR increment"),
+    ] {
+        let mut node = Node::new();
+        node.run(&format!("{value}; EXPIRE k 100; WATCH k"));
+        let before = (node.version(), node.db.keys.writes());
+        assert!(node.ask(write).starts_with(error), "{value}; {write}");
+        assert_eq!((node.version(), node.db.keys.writes()), before, "{value}; {write}");
+        assert_eq!(node.ask("MULTI; TTL k; EXEC"), "100");
+    }
+}
+
+#[test]
 fn an_approximate_trim_keeps_about_as_many_entries_as_redis() {
     // Redis 7.0 keeps 43 and 100.
     for (first, left) in [("a b", "44"), ("event completed jobId abc returnvalue null prev active", "100")] {
@@ -56,6 +81,10 @@ fn an_approximate_trim_keeps_about_as_many_entries_as_redis() {
         node.run(&format!("XADD s * {first}"));
         (0..99).for_each(|_| _ = node.run("XADD s * event completed jobId abc returnvalue null prev active"));
         assert_eq!(node.ask("XTRIM s MAXLEN ~ 20; XLEN s"), left);
+        for _ in 0..250 {
+            let len = node.ask("XADD s MAXLEN ~ 20 * event completed; XLEN s");
+            assert!((20..120).contains(&len.parse::<usize>().unwrap()), "{len}");
+        }
     }
 }
 
