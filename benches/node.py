@@ -368,6 +368,29 @@ def shapes():
             probe(f"`{command.split()[0]}` of one key", lambda: encode(*command.split()), most=10_000)
 
 
+def bulk():
+    """Measures commands that read or write whole values."""
+    draw = random.Random(1)
+    with Contest("bulk") as contest:
+        for key in "ab":
+            contest.load(encode("SET", f"bits:{key}", draw.randbytes(125_000)))
+            contest.load(filling("PFADD", f"seen:{key}", lambda n: [f"{key}{n}"], 50_000))
+            contest.load(filling("ZADD", f"top:{key}", lambda n: (draw.random(), draw.randrange(10_000)), 5_000))
+        contest.load(encode("SET", "bits:last", bytes(125_000) + b"x") + filling("HSET", "h", lambda n: (n, n), 200))
+        for name, command in (
+            ("`BITCOUNT` of 125 kB", "BITCOUNT bits:a"),
+            ("`BITPOS` at the end of 125 kB", "BITPOS bits:last 1"),
+            ("`BITOP AND` of two", "BITOP AND bits bits:a bits:b"),
+            ("`PFMERGE` of two", "PFMERGE seen seen:a seen:b"),
+            ("`ZINTERSTORE` of two with 4,000 members", "ZINTERSTORE top 2 top:a top:b"),
+            ("`COPY` over a hash of 200", "COPY h copy REPLACE"),
+        ):
+            contest.probe(name, lambda: encode(*command.split()), 1.25)
+        objects = json.dumps([{"id": n, "name": f"user{n}", "tags": ["a", "b"]} for n in range(100)])
+        decode = encode("EVAL", "return #cjson.decode(ARGV[1])", 0, objects)
+        contest.probe("`cjson.decode` of 100 objects", lambda: decode, 1.25)
+
+
 def types():
     """Measures streams, HyperLogLogs and positions."""
     count, draw = KEYS // 10, random.Random(1)
@@ -845,4 +868,4 @@ def main(parts, draw):
 
 
 if __name__ == "__main__":
-    main([rates, shapes, types, scripts, memory, disk, three, http, eviction, storage, counter, large, replication, consistency], pictures)
+    main([rates, shapes, bulk, types, scripts, memory, disk, three, http, eviction, storage, counter, large, replication, consistency], pictures)

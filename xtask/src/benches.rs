@@ -22,7 +22,7 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sync quick                       up to 100,000 elements; updates nothing
   sync links [keep]          30 s  open links; `keep` adds other libraries, and updates docs/sync.md
   hub [latency]             5 min  the hub of a node beside Hocuspocus; needs npm. The latency alone takes 1 min
-  node [PICTURES] [PART]...        the node beside Redis and Valkey, in twelve minutes. The parts are rates, shapes, types,
+  node [PICTURES] [PART]...        the node beside Redis and Valkey, in twelve minutes. The parts are rates, shapes, bulk, types,
                                    scripts, memory, disk, three, http, eviction, storage, counter, large, replication,
                                    consistency; --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
   strong [PICTURES] [PART]...      the strong keyspace beside three nodes of etcd, in three minutes. The parts are latency,
