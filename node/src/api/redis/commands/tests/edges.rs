@@ -58,16 +58,17 @@ fn edge_cases_are_answered_as_in_redis() {
 #[test]
 fn a_refused_write_makes_no_event_and_ends_no_watch() {
     for (value, write, error) in [
-        ("SADD k a", "HSET k f v", "-WRONGTYPE"),
-        ("SET k a", "RPUSH k a", "-WRONGTYPE"),
-        ("HSET k f 1", "INCR k", "-WRONGTYPE"),
-        ("SET k a", "INCR k", "-ERR value is not"),
-        ("INCRBY k 9223372036854775807", "INCR k", "-ERR increment"),
+        ("SADD k a", "HSET k f v", "WRONGTYPE"),
+        ("SET k a", "RPUSH k a", "WRONGTYPE"),
+        ("HSET k f 1", "INCR k", "WRONGTYPE"),
+        ("SET k a", "INCR k", "ERR value is not"),
+        ("INCRBY k 9223372036854775807", "INCR k", "ERR increment"),
     ] {
         let mut node = Node::new();
         node.run(&format!("{value}; EXPIRE k 100; WATCH k"));
         let before = (node.version(), node.db.keys.writes());
-        assert!(node.ask(write).starts_with(error), "{value}; {write}");
+        let answer = node.ask(&format!("EVAL return(redis.pcall(unpack(ARGV)).err) 0 {write}"));
+        assert!(answer.starts_with(error), "{value}; {write}: {answer}");
         assert_eq!((node.version(), node.db.keys.writes()), before, "{value}; {write}");
         assert_eq!(node.ask("MULTI; TTL k; EXEC"), "100");
     }
