@@ -85,8 +85,7 @@ impl Answer<'_> {
             (_, Value::Table(_)) => {}
             _ => self.reply.null(),
         }
-        // Nothing follows the outermost value.
-        if depth == 0 { Ok(()) } else { Run::check(self.lua) }
+        Run::check(self.lua)
     }
 
     /// Appends a table that stands for a single value. Returns false if it does not.
