@@ -56,8 +56,7 @@ use crate::keyspace::changes::Changes;
 use crate::keyspace::coalescing::Coalescing;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{
-    Added, Blob, Collections, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete,
-    expire, view,
+    Added, Blob, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete, view,
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_in, deadline_of};
@@ -593,57 +592,6 @@ impl Keyspace {
         {
             flush.written.insert(key.into());
         }
-    }
-
-    /// Writes to a key without changing its expiry. The expiry is written again beside the value:
-    /// if another node concurrently removes the expired key, this write survives the removal, and
-    /// must expire as well.
-    fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        let Ok(value) = self.try_update(key, |entry| Ok::<R, Infallible>(write(entry)));
-        value
-    }
-
-    /// Does the same with a function that checks the value first, and fails before it writes. That saves a search for the key.
-    fn try_update<R, E>(
-        &mut self,
-        key: &[u8],
-        write: impl FnOnce(&mut Handle<'_, Entry>) -> Result<R, E>,
-    ) -> Result<R, E> {
-        let (is_sequential, writes) = (self.is_sequential, self.writes);
-        let result = self.write(key, |entry| {
-            let expires_at = if is_sequential { NEVER } else { view(entry).expires_at() };
-            let value = write(entry)?;
-            // The write has removed the last member.
-            if view(entry).kind().is_none() {
-                delete(entry);
-            } else if expires_at != NEVER {
-                expire(entry, expires_at);
-            }
-            Ok(value)
-        });
-        // A refusal must not wait for the disk or for a quorum.
-        result.inspect_err(|_| self.writes = writes)
-    }
-
-    /// Does the same for the members of a collection.
-    fn update_members<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Collections>) -> R) -> R {
-        self.update(key, |entry| entry.more.edit(write))
-    }
-
-    /// Does the same unless the key has a value for which `has_type` returns false.
-    fn update_collection<R>(
-        &mut self,
-        key: &[u8],
-        has_type: impl FnOnce(View<'_>) -> bool,
-        write: impl FnOnce(&mut Handle<'_, Collections>) -> R,
-    ) -> Result<R, Error> {
-        self.try_update(key, |entry| {
-            if has_type(view(entry)) || view(entry).kind().is_none() {
-                Ok(entry.more.edit(write))
-            } else {
-                Err(Error::WrongType)
-            }
-        })
     }
 
     fn write_within(

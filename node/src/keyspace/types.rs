@@ -12,6 +12,8 @@ pub(crate) mod stream;
 mod string;
 pub(crate) mod zset;
 
+use std::convert::Infallible;
+
 use rejoin::Version;
 use rejoin::kernel::Handle;
 
@@ -19,7 +21,8 @@ use super::Keyspace;
 use super::database::{Database, name_of};
 use super::entry::stream::{Contents, fill};
 use super::entry::{
-    Blob, Collections, Entry, NEVER, StringValue, copy, delete, edit_stream, expire, set, set_field,
+    Blob, Collections, Entry, NEVER, StringValue, View, copy, delete, edit_stream, expire, set, set_field,
+    view,
 };
 use crate::error::Error;
 
@@ -88,6 +91,61 @@ impl Keyspace {
         let copies: Vec<_> = copies(one, other).chain(copies(other, one)).collect();
         [one, other].into_iter().for_each(|database| self.clear(database, self.sharding.all()));
         copies.iter().for_each(|(key, entry)| self.put_copy(key, entry));
+    }
+
+    /// Writes to a key without changing its expiry. The expiry is written again beside the value:
+    /// if another node concurrently removes the expired key, this write survives the removal, and
+    /// must expire as well.
+    pub(super) fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        let Ok(value) = self.try_update(key, |entry| Ok::<R, Infallible>(write(entry)));
+        value
+    }
+
+    /// Does the same with a function that checks the value first, and fails before it writes. That saves a search for the key.
+    fn try_update<R, E>(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(&mut Handle<'_, Entry>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let (is_sequential, writes) = (self.is_sequential, self.writes);
+        let result = self.write(key, |entry| {
+            let expires_at = if is_sequential { NEVER } else { view(entry).expires_at() };
+            let value = write(entry)?;
+            // The write has removed the last member.
+            if view(entry).kind().is_none() {
+                delete(entry);
+            } else if expires_at != NEVER {
+                expire(entry, expires_at);
+            }
+            Ok(value)
+        });
+        // A refusal must not wait for an fsync or a write quorum.
+        result.inspect_err(|_| self.writes = writes)
+    }
+
+    /// Does the same for the members of a collection.
+    pub(super) fn update_members<R>(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(&mut Handle<'_, Collections>) -> R,
+    ) -> R {
+        self.update(key, |entry| entry.more.edit(write))
+    }
+
+    /// Does the same unless the key has a value for which `has_type` returns false.
+    fn update_collection<R>(
+        &mut self,
+        key: &[u8],
+        has_type: impl FnOnce(View<'_>) -> bool,
+        write: impl FnOnce(&mut Handle<'_, Collections>) -> R,
+    ) -> Result<R, Error> {
+        self.try_update(key, |entry| {
+            if has_type(view(entry)) || view(entry).kind().is_none() {
+                Ok(entry.more.edit(write))
+            } else {
+                Err(Error::WrongType)
+            }
+        })
     }
 
     /// Writes to the members of a collection. `write` returns the number of those that readers see changed.
