@@ -110,12 +110,11 @@ type Few<T> = SmallVec<[T; 2]>;
 #[doc(hidden)]
 #[inline]
 pub fn few<T>(items: impl ExactSizeIterator<Item = T>) -> Few<T> {
-    // A vector is faster to fill.
-    if items.len() > 2 {
-        return Few::from_vec(items.collect());
+    // Each field of each record gets a copy of this function. `collect` would add a dozen others to each copy.
+    let mut few = Few::with_capacity(items.len());
+    for item in items {
+        few.push(item);
     }
-    let mut few = Few::new();
-    items.for_each(|item| few.push(item));
     few
 }
 

@@ -561,7 +561,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         let sizes = read_sizes(n, reader.input)?;
         sizes.iter().try_for_each(|size| reader.input.room::<(K, S::Change)>(in_memory(*size)))?;
         read_entries(&sizes, reader, S::read_changes, <S::Change as Change>::is_empty, &mut |pairs| {
-            take(DotMapChange::new(pairs.into_iter().collect()));
+            take(DotMapChange::new(pairs.into()));
         })
     }
 

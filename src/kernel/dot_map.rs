@@ -211,7 +211,7 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
                 self.children.insert(key.into_owned(), mine);
             }
         }
-        DotMapChange::new(places.into_iter().collect())
+        DotMapChange::new(places.into())
     }
 }
 

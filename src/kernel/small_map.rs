@@ -234,15 +234,15 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
 }
 
 /// Sorts stably by sorting indices, since items are large. If a key panics when it is compared, no
-/// item has moved.
+/// item has moved. A map that is cleared and filled again leaves two sorted runs, which take `O(n)`.
 pub(super) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     let mut order: SmallVec<[usize; FEW]> = (0..items.len()).collect();
-    let by_item = |a: &usize, b: &usize| compare(&items[*a], &items[*b]).then(a.cmp(b));
+    let by_item = |a: &usize, b: &usize| compare(&items[*a], &items[*b]);
     if cfg!(debug_assertions) {
         // Each closure gets its own copy of the sort, which only pays in optimised builds.
-        order.sort_unstable_by(&by_item as &dyn Fn(&usize, &usize) -> Ordering);
+        order.sort_by(&by_item as &dyn Fn(&usize, &usize) -> Ordering);
     } else {
-        order.sort_unstable_by(by_item);
+        order.sort_by(by_item);
     }
     permute(items, &mut order);
 }
@@ -269,11 +269,17 @@ impl<K, V> Default for SmallMap<K, V> {
 }
 
 /// The pairs must be sorted and have different keys.
-impl<K: Ord, V> FromIterator<(K, V)> for SmallMap<K, V> {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
-        let pairs: Vec<_> = pairs.into_iter().collect();
+impl<K: Ord, V> From<Vec<(K, V)>> for SmallMap<K, V> {
+    fn from(pairs: Vec<(K, V)>) -> Self {
         debug_assert!(pairs.is_sorted_by(|a, b| a.0 < b.0));
         SmallMap::Sorted(pairs)
+    }
+}
+
+/// The same holds for these.
+impl<K: Ord, V> FromIterator<(K, V)> for SmallMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
+        Vec::from_iter(pairs).into()
     }
 }
 
