@@ -42,6 +42,8 @@ const MIN_MESSAGE_TIME: Duration = Duration::from_millis(2);
 const MAX_MESSAGE_TIME: Duration = Duration::from_millis(10);
 /// The time for the frames of one link after which the clients are served first.
 const MAX_LINK_TIME: Duration = Duration::from_millis(10);
+/// The time for other work after which an iteration also serves the clients whose requests have arrived meanwhile.
+const MAX_UNPOLLED_TIME: Duration = Duration::from_millis(2);
 /// The delay of a tick from which on it counts as a pause.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 /// The longest time for which a node that stops waits for its peers to acknowledge its writes.
@@ -119,6 +121,7 @@ pub(crate) fn start(
         tick_at: begun,
         settle_at: begun,
         tick_cpu: Duration::ZERO,
+        has_polled_late: false,
         drain: None,
         is_over: false,
     };
@@ -151,6 +154,8 @@ struct EventLoop {
     settle_at: Instant,
     /// The CPU time of the thread at the last tick.
     tick_cpu: Duration,
+    /// True if the last iteration has served clients after its other work. Their requests may have left some.
+    has_polled_late: bool,
     /// The task that waits for the last requests, and since when.
     drain: Option<(oneshot::Sender<()>, Instant)>,
     is_over: bool,
@@ -161,16 +166,11 @@ impl EventLoop {
         let mut events = Events::with_capacity(1_024);
         // A stop in the middle of a removal would leave a part of its value.
         while !self.is_over || self.db.keys.is_removing() && self.db.keys.disk_error().is_none() {
-            match self.poll.poll(&mut events, self.timeout()) {
-                // A signal may interrupt the wait. Then this iteration finds nothing to do.
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
-                _ => {}
-            }
-            let now = Instant::now();
-            self.db.set_time(self.uptime_at(now), clock());
-            self.notice_pause(now);
+            self.wait(&mut events, self.timeout())?;
+            self.serve_clients(&events, true);
+            let served_at = Instant::now();
             if !self.is_over {
-                self.handle_events(&events);
+                self.handle_messages();
             }
             if Instant::now() >= self.tick_at {
                 self.tick();
@@ -182,6 +182,13 @@ impl EventLoop {
                 // Without a Redis port, no client takes notifications, or the messages of other nodes.
                 self.db.pubsub.messages.clear();
                 self.db.keys.take_notifications();
+            }
+            // A request that has arrived meanwhile would also wait for that work of the next iteration. A cache
+            // must evict between two rounds of writes, and has shorter steps instead.
+            self.has_polled_late = served_at.elapsed() > MAX_UNPOLLED_TIME && !self.db.keys.is_cache();
+            if self.has_polled_late {
+                self.wait(&mut events, Some(Duration::ZERO))?;
+                self.serve_clients(&events, false);
             }
             self.db.cluster.set_uptime(self.uptime());
             self.db.propose(clock, &mut |draft, write, share| match write.protocol {
@@ -195,6 +202,19 @@ impl EventLoop {
             self.end_drain();
         }
         Ok(self.db.close()?)
+    }
+
+    /// Waits for events, and then sets the time of their requests.
+    fn wait(&mut self, events: &mut Events, timeout: Option<Duration>) -> io::Result<()> {
+        match self.poll.poll(events, timeout) {
+            // A signal may interrupt the wait. Then this iteration finds nothing to do.
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+        let now = Instant::now();
+        self.db.set_time(self.uptime_at(now), clock());
+        self.notice_pause(now);
+        Ok(())
     }
 
     fn uptime(&self) -> u64 {
@@ -226,7 +246,8 @@ impl EventLoop {
     }
 
     fn timeout(&self) -> Option<Duration> {
-        if self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty() {
+        let has_requests = self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty();
+        if has_requests || self.has_polled_late {
             return Some(Duration::ZERO);
         }
         let needs_ticks = self.clients.is_some() || !self.db.is_dormant();
@@ -235,15 +256,17 @@ impl EventLoop {
         tick.into_iter().chain(self.db.timeout(&self.peers, self.uptime_at(now))).min()
     }
 
-    /// Executes the requests that have arrived, first those of Redis clients.
-    fn handle_events(&mut self, events: &Events) {
-        if let Some(clients) = &mut self.clients {
+    /// Executes the requests of Redis clients. Those that are left from the last iteration have one turn in this one.
+    fn serve_clients(&mut self, events: &Events, is_first: bool) {
+        if let Some(clients) = self.clients.as_mut().filter(|_| !self.is_over) {
             // This comes first, so that no request hands an item to a blocked client that has left.
             events
                 .iter()
                 .filter(|event| event.is_read_closed())
                 .for_each(|event| clients.handle_close(event));
-            clients.resume(self.poll.registry(), &mut self.db);
+            if is_first {
+                clients.resume(self.poll.registry(), &mut self.db);
+            }
             for event in events {
                 match event.token() {
                     WAKE => {}
@@ -252,7 +275,6 @@ impl EventLoop {
                 }
             }
         }
-        self.handle_messages();
     }
 
     /// Handles messages for as long as everything else has taken since the last one. So they keep up with busy
