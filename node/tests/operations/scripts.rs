@@ -33,6 +33,7 @@ return cjson.encode({[100]=1}) => Cannot serialise table: excessively sparse arr
 return {cmsgpack.pack(-33, 200, 0.5, {}, {a={true}}, nil):byte(1, -1)} => [:208 :223 :204 :200 :202 :63 :0 :0 :0 :144 :129 :161 :97 :145 :195 :192]
 return {cmsgpack.unpack(cmsgpack.pack(-2^40, 70000, -300, {'x', {2}}))} => [:-1099511627776 :70000 :-300 [x [:2]]]
 return {cmsgpack.unpack_one('\1\2\3', 1)} => [:2 :2]
+return {1, false, 'a', nil, 5} => [:1 (nil) a]
 return cmsgpack.unpack('\129\192\1') => table index is nil
 return cmsgpack.unpack('\129\202\127\192\0\0\1') => table index is NaN
 return {1 .. '', 1e14 - 1 .. '', 1e14 .. '', 2.5 .. '', -7 .. '', 0 .. ''} => [1 99999999999999 1e+14 2.5 -7 0]

@@ -9,6 +9,8 @@ const MAX_PACKED_DEPTH: usize = 16;
 
 pub(super) fn open(lua: &Lua) -> Result<()> {
     let cmsgpack = Library::open(lua, "cmsgpack")?;
+    cmsgpack.table.set("_NAME", "cmsgpack")?;
+    cmsgpack.table.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     cmsgpack.add("pack", |lua, values: MultiValue| {
         if values.is_empty() {
             return fail("bad argument #0 to 'pack' (MessagePack pack needs input.)");

@@ -18,15 +18,16 @@ pub(super) fn value(lua: &Lua, rest: &mut &[u8]) -> Result<Value> {
     let Some([kind, line @ .., _, _]) = rest.split_off(..end + 2) else {
         return Err(Refusal::of("ERR the command has no answer"));
     };
-    let text = str::from_utf8(line).unwrap_or_default();
-    let float = || text.parse().unwrap_or(f64::NAN);
-    match (*kind, text.parse::<usize>()) {
+    let float = || str::from_utf8(line).ok().and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);
+    let add_digit =
+        |sum: usize, byte: &u8| sum.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)? as usize);
+    match (*kind, line.iter().try_fold(0, add_digit)) {
         (b'+', _) => tagged(lua, "ok", lua.create_string(line)?),
         (b'-', _) => tagged(lua, "err", lua.create_string(line)?),
-        (b':', whole) => Ok(Value::Number(whole.map_or_else(|_| float(), |whole| whole as f64))),
+        (b':', whole) => Ok(Value::Number(whole.map_or_else(float, |whole| whole as f64))),
         (b',', _) => tagged(lua, "double", float()),
         (b'_', _) => Ok(Value::Nil),
-        (b'$' | b'=', Ok(len)) => {
+        (b'$' | b'=', Some(len)) => {
             let bytes = rest.split_off(..len + 2).map_or(&[][..], |bytes| &bytes[..len]);
             let Some((format, string)) = bytes.split_at_checked(4).filter(|_| *kind == b'=') else {
                 return lua.create_string(bytes).map(Value::String);
@@ -35,17 +36,17 @@ pub(super) fn value(lua: &Lua, rest: &mut &[u8]) -> Result<Value> {
                 [("format", lua.create_string(&format[..3])?), ("string", lua.create_string(string)?)];
             tagged(lua, "verbatim_string", lua.create_table_from(fields)?)
         }
-        (b'*', Ok(len)) => {
+        (b'*', Some(len)) => {
             let table = lua.create_table_with_capacity(len, 0)?;
             (1..=len).try_for_each(|at| table.raw_set(at, value(lua, rest)?))?;
             Ok(Value::Table(table))
         }
-        (b'%', Ok(len)) => {
+        (b'%', Some(len)) => {
             let table = lua.create_table()?;
             (0..len).try_for_each(|_| table.raw_set(value(lua, rest)?, value(lua, rest)?))?;
             tagged(lua, "map", table)
         }
-        (b'~', Ok(len)) => {
+        (b'~', Some(len)) => {
             let table = lua.create_table()?;
             (0..len).try_for_each(|_| table.raw_set(value(lua, rest)?, true))?;
             tagged(lua, "set", table)
@@ -85,7 +86,8 @@ impl Answer<'_> {
             (_, Value::Table(_)) => {}
             _ => self.reply.null(),
         }
-        Run::check(self.lua)
+        // A long string is no short step either, but the limit of the reply bounds all of them together.
+        if depth == 0 { Run::check(self.lua) } else { Run::visit(self.lua, value) }
     }
 
     /// Appends a table that stands for a single value. Returns false if it does not.
@@ -126,10 +128,10 @@ impl Answer<'_> {
             self.reply.set(count(&set)?);
             set.pairs::<Value, Value>().try_for_each(|pair| self.value(&pair?.0, depth))
         } else {
-            // A list ends before its first nil.
-            let items = || table.sequence_values::<Value>();
-            self.reply.list(items().try_fold(0, |n, item| item.and(Run::check(self.lua)).map(|()| n + 1))?);
-            items().try_for_each(|item| self.value(&item?, depth))
+            // A list ends before its first nil. Reading each item as a boolean creates no reference to it.
+            self.reply.list(table.sequence_values::<bool>().try_fold(0, |len, item| item.map(|_| len + 1))?);
+            Run::check(self.lua)?;
+            table.sequence_values::<Value>().try_for_each(|item| self.value(&item?, depth))
         }
     }
 
