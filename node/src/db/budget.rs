@@ -15,6 +15,7 @@ use super::Db;
 use super::heap::HeapBudget;
 use crate::error::Error;
 use crate::jetstream::ShardCache;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::Stream;
 use crate::keyspace::entry::{Blob, View};
 use crate::system::{allocated, disable_huge_pages, resident};
@@ -30,6 +31,8 @@ const MAX_POOL_BYTES: usize = 2 << 30;
 /// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
 /// their buffers leave behind as they grow.
 pub(crate) const COPIES: u64 = 4;
+/// The part of [`ELEMENT_BYTES`] that is in none of those copies. A long request is encoded as it goes.
+const UNCOPIED_BYTES: usize = 64;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
 /// The claims of an iteration after which each further client has only one request in it.
@@ -173,6 +176,8 @@ pub(crate) struct Memory {
     ahead: usize,
     /// The allocated bytes at the last measurement.
     allocated: u64,
+    /// The logged bytes and events at the end of the last iteration.
+    logged: [u64; 2],
     pub(super) heap: HeapBudget,
     /// The last key that eviction has visited during the incoming transfer.
     pub(super) searched: Blob,
@@ -202,8 +207,9 @@ impl Memory {
     }
 
     /// Releases the claims. It is called when the writes of an iteration are stored and sent.
-    pub(super) fn end_iteration(&mut self) {
-        self.heap.before_iteration = allocated();
+    pub(super) fn end_iteration(&mut self, keys: &Keyspace) {
+        (self.heap.before_iteration, self.logged) =
+            (allocated(), [keys.logged_bytes(), keys.logged_events()]);
         // The writes of other nodes claim nothing.
         let has_grown = || self.limit.is_some() && allocated() > self.allocated + MAX_UNMEASURED_BYTES;
         if self.claimed > MAX_UNMEASURED_BYTES || has_grown() {
@@ -249,17 +255,30 @@ impl Db {
     /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,
     /// since it changes only at a tick. `bytes` is called only if there is a limit.
     pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), Error> {
+        self.memory.limit.map_or(Ok(()), |limit| self.claim_below(limit, bytes(self), 0))
+    }
+
+    /// Does the same for a write that stores each of its arguments.
+    pub(crate) fn claim_arguments(&mut self, args: &[&[u8]]) -> Result<(), Error> {
         let Some(limit) = self.memory.limit else { return Ok(()) };
-        let bytes = bytes(self);
+        let uncopied = if self.are_deltas_decoded() { 0 } else { args.len() * UNCOPIED_BYTES };
+        self.claim_below(limit, size_of_all(args), uncopied)
+    }
+
+    fn claim_below(&mut self, limit: u64, bytes: usize, uncopied: usize) -> Result<(), Error> {
         let ahead = bytes.min(self.memory.ahead);
         let added = (bytes - ahead) as u64;
-        let bytes = added.saturating_mul(COPIES);
+        let bytes = added.saturating_add(added.saturating_sub(uncopied as u64).saturating_mul(COPIES - 1));
         // A cache makes room for a write, whatever its allocator has kept of earlier ones.
         let kept = self.memory.measured.saturating_sub(limit.max(self.memory.allocated));
         let reusable = if self.can_evict() { self.memory.inherited.max(kept) } else { 0 };
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve() + reusable);
-        if bytes > ceiling.saturating_sub(self.memory.measured + self.memory.claimed) {
-            return Err(Error::WriteTooLarge);
+        let fits = |memory: &Memory| bytes <= ceiling.saturating_sub(memory.measured + memory.claimed);
+        if !fits(&self.memory) {
+            self.correct_claims();
+            if !fits(&self.memory) {
+                return Err(Error::WriteTooLarge);
+            }
         }
         (self.memory.claimed, self.memory.ahead) = (self.memory.claimed + bytes, self.memory.ahead - ahead);
         self.memory.heap.written += added;
@@ -269,6 +288,27 @@ impl Db {
             self.memory.heap.is_behind = true;
         }
         Ok(())
+    }
+
+    /// Returns true if all deltas of a request will be in memory at once. A peer decodes them before it applies
+    /// the first one, and for Raft and JetStream they are joined.
+    fn are_deltas_decoded(&self) -> bool {
+        !self.cluster.members().is_empty() || self.is_strong() || self.cache.is_some()
+    }
+
+    /// Lowers the claims to the memory that their writes have taken, and that they will take before the iteration ends.
+    /// Estimates are too high for small writes and for those that replace each other, and must not stop a script halfway.
+    fn correct_claims(&mut self) {
+        let (keys, memory) = (&self.keys, &self.memory);
+        // A system that reports no resident memory still counts the allocated bytes.
+        let taken =
+            resident().saturating_sub(memory.measured).max(allocated().saturating_sub(memory.allocated));
+        let unwritten = (memory.ahead + size_of_all(keys.notified_keys())) as u64;
+        let logged = keys.logged_bytes().saturating_sub(memory.logged[0]);
+        let events = keys.logged_events().saturating_sub(memory.logged[1]);
+        let decoded = if self.are_deltas_decoded() { events * ELEMENT_BYTES as u64 } else { 0 };
+        let to_come = (unwritten + decoded) * COPIES + logged * (COPIES - 1);
+        self.memory.claimed = memory.claimed.min(taken + to_come);
     }
 
     /// Handles a frame of another node. Its writes claim nothing, but a cache leaves room for large ones.

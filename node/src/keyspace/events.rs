@@ -69,6 +69,11 @@ impl Keyspace {
         !self.events.pending.is_empty()
     }
 
+    /// Returns the key of each notification that is not published yet.
+    pub(crate) fn notified_keys(&self) -> impl Iterator<Item = &Blob> {
+        self.events.pending.iter().map(|notification| &notification.key)
+    }
+
     /// Takes the notifications since the last call.
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
         std::mem::take(&mut self.events.pending)

@@ -220,6 +220,10 @@ impl Keyspace {
         self.all.iter().map(Replica::logged_bytes).sum()
     }
 
+    pub(crate) fn logged_events(&self) -> u64 {
+        self.all.iter().map(Replica::logged_events).sum()
+    }
+
     pub(crate) fn hold_writers(&mut self, must_wait: bool) {
         self.merging.iter_mut().for_each(|merging| merging.holds_writers = must_wait);
     }

@@ -57,7 +57,6 @@ use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
-use crate::db::budget::size_of_all;
 use crate::error::Error;
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::decimal::{float, integer};
@@ -243,8 +242,8 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     if call.session.is_in_transaction && would_reset(call.db, call.args) {
         return Err(call.behind());
     }
-    if call.db.memory.limit().is_some() && command.adds_data() {
-        call.db.claim(|_| size_of_all(call.args))?;
+    if command.adds_data() {
+        call.db.claim_arguments(call.args)?;
     }
     finish_own_overwriting(call.db, command, call.args);
     if command.kind == Kind::Write && call.db.keys.is_removing() {

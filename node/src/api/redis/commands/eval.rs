@@ -16,6 +16,7 @@ use crate::api::redis::parser::Parts;
 use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
 use crate::cluster::quorum::Consistency;
+use crate::db::Db;
 use crate::db::budget::{ELEMENT_BYTES, Lease};
 use crate::error::Error;
 use crate::keyspace::database::name_of;
@@ -244,7 +245,11 @@ impl<'a, 'b> Host<'a, 'b> {
             return Err(Error::RequestTooLarge.into());
         }
         if has_effect || !self.call.db.pubsub.monitors.is_empty() {
-            self.lease.add(bytes.max(command.unclaimed_bytes(args)) + ELEMENT_BYTES)?;
+            // A claim has the overhead already, and is corrected by a measurement.
+            let Db { memory, pubsub, .. } = &*self.call.db;
+            let is_claimed = command.adds_data() && memory.limit().is_some() && pubsub.monitors.is_empty();
+            let overhead = if is_claimed { 0 } else { ELEMENT_BYTES };
+            self.lease.add(bytes.max(command.unclaimed_bytes(args)) + overhead)?;
         }
         Ok(())
     }
