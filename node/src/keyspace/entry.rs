@@ -687,12 +687,8 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
             for (name, value) in from.hash().into_iter().flatten() {
                 set_field(&mut more.hash, name, &*value.read());
             }
-            for (member, score) in from.sorted().into_iter().flatten() {
-                more.sorted.edit(|sorted| {
-                    Sorted::edit(sorted, member, |scores, _| {
-                        set_field(scores, member, text_of(score.score()).into_bytes())
-                    })
-                });
+            if let Some(from) = from.ranked() {
+                more.sorted.edit(|sorted| Sorted::fill(sorted, from.rows_after(None).collect()));
             }
             for (place, item) in from.list().into_iter().flatten() {
                 item.get()
@@ -725,7 +721,14 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>)
     }
 }
 
-/// Sets a value in a hash, or a score.
+/// Sets a score, and returns it as it is read.
+pub(crate) fn set_score(scores: &mut Edit<'_, DotMap<Blob, Field>>, member: &[u8], score: f64) -> f64 {
+    // The addition turns -0 into 0.
+    set_field(scores, member, text_of(score + 0.0).into_bytes());
+    score + 0.0
+}
+
+/// Sets a value in a hash.
 pub(crate) fn set_field(fields: &mut Edit<'_, DotMap<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
     let mut field = fields.entry(key.into());
     field.text.set(value.into());

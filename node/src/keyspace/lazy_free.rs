@@ -563,6 +563,7 @@ impl Keyspace {
         let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
             return;
         };
+        more.sorted.get().into_iter().for_each(Sorted::drop_ranks);
         // A counter cannot be reset in part.
         let is_later = |added: &Added| seen.is_some_and(|seen| !seen.covers(&shard.token_of(added)));
         let names = |fields: &DotMap<Blob, Field>| -> Vec<Blob> {

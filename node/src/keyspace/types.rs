@@ -13,6 +13,7 @@ mod string;
 pub(crate) mod zset;
 
 use std::convert::Infallible;
+use std::slice::Chunks;
 
 use rejoin::Version;
 use rejoin::kernel::Handle;
@@ -26,6 +27,9 @@ use super::entry::{
 };
 use crate::error::Error;
 
+/// The number of members that one transaction adds to a short key.
+const PART_MEMBERS: usize = 1_024;
+
 /// A whole value.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Value {
@@ -36,6 +40,13 @@ pub(crate) enum Value {
     Hash(Vec<Vec<u8>>),
     Sorted(Vec<(f64, Vec<u8>)>),
     Stream(Contents),
+}
+
+/// Splits the members that a request adds into transactions. In memory a delta takes several times as much as its
+/// members, and in the log a fraction. Other nodes still see all transactions of a request or none.
+fn parts<'a, T>(key: &[u8], members: &'a [T]) -> Chunks<'a, T> {
+    // Each delta repeats the key, which must not cost more than a byte for each member.
+    members.chunks(PART_MEMBERS.max(key.len()))
 }
 
 impl Keyspace {

@@ -185,6 +185,39 @@ fn large_writes_stay_near_the_limit_until_they_are_stored() {
 }
 
 #[test]
+fn a_script_is_not_stopped_for_memory_that_it_has_freed_again() {
+    let data = Data::new("replacing-script");
+    let (node, _, mut client) = limited(&data);
+    let script = "local\tv=('x'):rep(2e4)for\ti=1,3000\tdo\tredis.call('set','k',v)end\treturn\t1";
+    assert_eq!(client.ask(&format!("EVAL {script} 0")), ":1");
+    // Under different keys, the values stay.
+    let script = "for\ti=1,3e4\tdo\tredis.call('copy','k',i)end";
+    assert!(client.ask(&format!("EVAL {script} 0")).contains("OOM"));
+    assert!(peak(&node) < 160, "{}", peak(&node));
+}
+
+#[test]
+fn a_script_is_stopped_before_it_exhausts_a_peer() {
+    let (data, [a, b, redis]) = (Data::new("script-with-peer"), free_ports());
+    let peer = start(&data, b, &["--memory", "100M"]);
+    let _node = start(&data, a, &[&url(b), "--memory", "100M", "--redis", &redis.to_string()]);
+    run(&["status", &url(a), &url(b), "--wait", "30"]);
+    let script = format!("for\ti=1,1e5\tdo\tredis.call('rpush','k'{})end", ",1".repeat(200));
+    assert!(Redis::connect(redis).ask(&format!("EVAL {script} 0")).contains("OOM"));
+    run(&["status", &url(a), &url(b), "--wait", "60"]);
+    assert!(peak(&peer) < 160, "{}", peak(&peer));
+}
+
+#[test]
+fn a_command_with_many_members_takes_little_more_than_these() {
+    let (data, [port, redis]) = (Data::new("many-members"), free_ports());
+    let node = start(&data, port, &["--memory", "200M", "--redis", &redis.to_string()]);
+    let (mut client, before) = (Redis::connect(redis), peak(&node));
+    assert_eq!(client.ask(&format!("RPUSH list{}", " 1234567".repeat(300_000))), ":300000");
+    assert!(peak(&node) < before + 75, "{before}, {}", peak(&node));
+}
+
+#[test]
 fn the_answer_to_a_batch_is_not_copied() {
     let data = Data::new("long-batch");
     let (node, _, mut client) = limited(&data);
@@ -212,9 +245,9 @@ fn expiries_of_a_long_name_share_the_budget() {
 fn watched_keys_share_the_budget() {
     let data = Data::new("watched");
     let (node, _, mut client) = limited(&data);
-    let key = "k".repeat(1 << 20);
+    let (key, before) = ("k".repeat(1 << 20), peak(&node));
     assert_refused(&(0..300).map(|n| client.ask(&format!("WATCH {n}{key}"))).last().unwrap());
-    assert!(peak(&node) < 200, "{}", peak(&node));
+    assert!(peak(&node) < before + 140, "{before}, {}", peak(&node));
     // The last keys are not watched, so they may have changed.
     assert_eq!(["MULTI", "GET a", "EXEC"].map(|command| client.ask(command))[2], "*-1");
     assert_eq!(client.ask(&format!("WATCH {key}")), "+OK");

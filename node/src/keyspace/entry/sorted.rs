@@ -11,7 +11,7 @@ use rejoin::kernel::{Applying, DotMap, EditContext, Editable, Newtype, Settling}
 use rejoin::observe::{Comparison, Diff, Observe};
 use rejoin::{DotStore, Edit, Total};
 
-use super::{Blob, Field};
+use super::{Blob, Field, set_score};
 use crate::keyspace::ranks::{MAX_UNRANKED, Ranks, Row};
 
 type Scores = DotMap<Blob, Field>;
@@ -49,16 +49,16 @@ impl Sorted {
         }
     }
 
-    /// Calls `write` with the score of the member that it may change. Returns that score, and the new one.
+    /// Calls `write` with the score of the member that it may change, and it returns the new one. Returns both.
     pub(crate) fn edit(
         sorted: &mut Edit<'_, Sorted>,
         member: &Blob,
-        write: impl FnOnce(&mut Edit<'_, Scores>, Option<f64>),
+        write: impl FnOnce(&mut Edit<'_, Scores>, Option<f64>) -> Option<f64>,
     ) -> [Option<f64>; 2] {
         let (mut ranks, len) = (std::mem::take(&mut *sorted.kept()), sorted.scores.len());
         let old = sorted.score(member);
-        write(&mut sorted.inner(), old);
-        let new = sorted.score(member);
+        let new = write(&mut sorted.inner(), old);
+        debug_assert_eq!(new, sorted.score(member));
         ranks.update(member, old, new);
         sorted.keep(ranks, len);
         [old, new]
@@ -66,10 +66,37 @@ impl Sorted {
 
     /// Removes a member. Returns true if it was in the set.
     pub(crate) fn remove(sorted: &mut Edit<'_, Sorted>, member: &Blob) -> bool {
-        Sorted::edit(sorted, member, |scores, _| _ = scores.remove(member))[0].is_some()
+        let [old, _] = Sorted::edit(sorted, member, |scores, old| {
+            let len = old.map(|_| scores.len())?;
+            scores.remove(member);
+            // A removal over a token spares later writes.
+            if scores.len() < len { None } else { scores.get(member).map(Field::score) }
+        });
+        old.is_some()
     }
 
-    fn rows_after(&self, last: Option<&Blob>) -> impl Iterator<Item = Row> + use<'_> {
+    /// Fills an empty set with different members. They are written in their order, and ranked all at once.
+    pub(crate) fn fill(sorted: &mut Edit<'_, Sorted>, mut rows: Vec<Row>) {
+        rows.sort_by(|(_, a), (_, b)| a.cmp(b));
+        let scores = &mut sorted.inner();
+        for (score, member) in &mut rows {
+            *score = Total::new(set_score(scores, member, score.get()));
+        }
+        if rows.len() > MAX_UNRANKED && rows.len() == sorted.scores.len() {
+            *sorted.kept() = rows.into_iter().collect();
+        }
+    }
+
+    /// Frees the ranks of a set whose members are all being removed.
+    pub(crate) fn drop_ranks(&self) {
+        let mut ranks = self.kept();
+        // A request may be waiting for the end of a rebuild.
+        if ranks.is_complete() {
+            ranks.invalidate();
+        }
+    }
+
+    pub(super) fn rows_after(&self, last: Option<&Blob>) -> impl Iterator<Item = Row> + use<'_> {
         let scores =
             self.scores.range::<Blob>((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         scores.map(|(member, score)| (Total::new(score.score()), member.clone()))

@@ -8,6 +8,7 @@
 
 use std::borrow::Cow;
 
+use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{float, integer, respelled};
@@ -21,12 +22,14 @@ impl Keyspace {
 
     /// Sets fields to values. Returns the number of new ones.
     pub(crate) fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Error> {
-        let is_hash = |old: View<'_>| old.hash().is_some();
-        let new = self.update_collection(key, is_hash, |more| {
-            let before = more.hash.len();
-            pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
-            more.hash.len() - before
-        })?;
+        let (is_hash, mut new) = (|old: View<'_>| old.hash().is_some(), 0);
+        for pairs in parts(key, pairs) {
+            new += self.update_collection(key, is_hash, |more| {
+                let before = more.hash.len();
+                pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
+                more.hash.len() - before
+            })?;
+        }
         self.notify(b'h', "hset", key);
         Ok(new)
     }

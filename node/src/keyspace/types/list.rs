@@ -9,6 +9,7 @@
 use rejoin::Edit;
 use rejoin::kernel::DotMap;
 
+use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Item, ListPosition, View};
@@ -49,11 +50,13 @@ pub(super) fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
 impl Keyspace {
     /// Adds items at an end. Returns the length of the list.
     pub(crate) fn push(&mut self, key: &[u8], end: End, items: &[&[u8]]) -> Result<usize, Error> {
-        let is_list = |old: View<'_>| old.list().is_some();
-        let len = self.update_collection(key, is_list, |more| {
-            items.iter().for_each(|item| add(&mut more.list, end, item));
-            more.list.len()
-        })?;
+        let (is_list, mut len) = (|old: View<'_>| old.list().is_some(), 0);
+        for items in parts(key, items) {
+            len = self.update_collection(key, is_list, |more| {
+                items.iter().for_each(|item| add(&mut more.list, end, item));
+                more.list.len()
+            })?;
+        }
         self.notify(b'l', end.events()[0], key);
         self.signal_ready(key);
         Ok(len)

@@ -5,6 +5,7 @@
 //! | adds `a` | adds `b` | `a` and `b` |
 //! | adds `a` | removes `a`, or deletes the key | `a` |
 
+use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
@@ -18,11 +19,14 @@ impl Keyspace {
         }
         // Members that are already present are added again. Otherwise a concurrent removal on another
         // node would remove them.
-        let new = self.change_members(key, |more| {
-            let before = more.set.len();
-            more.set.extend(members.iter().map(|member| Blob::from(*member)));
-            more.set.len() - before
-        });
+        let mut new = 0;
+        for members in parts(key, members) {
+            new += self.change_members(key, |more| {
+                let before = more.set.len();
+                more.set.extend(members.iter().map(|member| Blob::from(*member)));
+                more.set.len() - before
+            });
+        }
         if new > 0 {
             self.notify(b's', "sadd", key);
         }

@@ -11,10 +11,10 @@ use std::sync::MutexGuard;
 use rejoin::Edit;
 use rejoin::kernel::DotMap;
 
+use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal::text_of;
-use crate::keyspace::entry::{Blob, Field, Part, Sorted, add, set_field};
+use crate::keyspace::entry::{Blob, Field, Part, Sorted, add, set_score};
 use crate::keyspace::ranks::{Ranks, Row};
 
 /// The conditions for a new score. By default there are none.
@@ -48,10 +48,7 @@ pub(super) fn put(
     Sorted::edit(sorted, &member.into(), |scores, old| {
         // An equal score is written as well. Otherwise a concurrent removal on another node would remove
         // the member.
-        if condition.allows(old, score) {
-            // The addition turns -0 into 0.
-            set_field(scores, member, text_of(score + 0.0).into_bytes());
-        }
+        if condition.allows(old, score) { Some(set_score(scores, member, score)) } else { old }
     })
 }
 
@@ -89,28 +86,26 @@ impl Keyspace {
         if has_no_effect {
             return Ok((0, 0));
         }
-        let (new, changed) = self.write_scores(key, pairs, condition);
+        let (mut new, mut changed) = (0, 0);
+        for pairs in parts(key, pairs) {
+            self.change_members(key, |more| {
+                more.sorted.edit(|sorted| {
+                    for &(score, member) in pairs {
+                        let [before, after] = put(sorted, member, score, condition);
+                        let count = if before.is_none() { &mut new } else { &mut changed };
+                        *count += usize::from(before != after);
+                    }
+                });
+                new + changed
+            });
+        }
+        if new > 0 {
+            self.signal_ready(key);
+        }
         if new + changed > 0 {
             self.notify(b'z', "zadd", key);
         }
         Ok((new, changed))
-    }
-
-    fn write_scores(&mut self, key: &[u8], pairs: &[(f64, &[u8])], condition: Condition) -> (usize, usize) {
-        let (mut new, mut changed) = (0, 0);
-        self.change_members(key, |more| {
-            more.sorted.edit(|sorted| {
-                for &(score, member) in pairs {
-                    let [before, after] = put(sorted, member, score, condition);
-                    *(if before.is_none() { &mut new } else { &mut changed }) += usize::from(before != after);
-                }
-            });
-            new + changed
-        });
-        if new > 0 {
-            self.signal_ready(key);
-        }
-        (new, changed)
     }
 
     /// Adds to a score. Returns the sum; `None` if the condition forbids it.
@@ -133,14 +128,16 @@ impl Keyspace {
         let (whole, part) = if by.fract() == 0.0 && by.abs() < 1e15 { (by as i64, 0.0) } else { (0, by) };
         // The stored sum is exact, while `new` may be rounded.
         let [_, score] = self.update_sorted(key, |sorted| {
-            Sorted::edit(sorted, &member.into(), |scores, _| {
+            let name = Blob::from(member);
+            Sorted::edit(sorted, &name, |scores, _| {
                 // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
                 // creates no event.
                 if by.is_finite() && by != 0.0 {
-                    scores.entry(member.into()).added.edit(|added| add(added, whole, Part::new(part)));
+                    scores.entry(name.clone()).added.edit(|added| add(added, whole, Part::new(part)));
                 } else if old != Some(new) {
-                    set_field(scores, member, text_of(new).into_bytes());
+                    set_score(scores, member, new);
                 }
+                scores.get(&name).map(Field::score)
             })
         });
         if old.is_none() {
@@ -171,16 +168,15 @@ impl Keyspace {
         Ok(count)
     }
 
-    /// Replaces a value of any type by a sorted set. There are no empty ones, so the key may be deleted.
-    pub(crate) fn store_sorted(&mut self, key: &[u8], rows: &[Row], event: &'static str) {
+    /// Replaces a value of any type by a sorted set, from rows in any order. Without any, the key is deleted.
+    pub(crate) fn store_sorted(&mut self, key: &[u8], rows: Vec<Row>, event: &'static str) {
         if rows.is_empty() {
             return self.store_nothing(key);
         }
-        let rows = rows.to_vec();
         self.store(key, move |keys, key| {
             keys.remove(key);
-            let pairs: Vec<_> = rows.iter().map(|(score, member)| (score.get(), &**member)).collect();
-            keys.write_scores(key, &pairs, Condition::default());
+            keys.update_sorted(key, |sorted| Sorted::fill(sorted, rows));
+            keys.signal_ready(key);
             keys.notify(b'z', event, key);
         });
     }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use rejoin::Total;
 
 use self::geohash::{Area, Position, Shape};
+use super::sorted::replace;
 use super::{Args, Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, TWO, read, real, whole, write};
 use crate::api::redis::reply::Reply;
 use crate::cluster::catch_up::Effect;
@@ -325,12 +326,5 @@ fn search(call: &mut Call<'_>, form: Form, may_store: bool) -> Outcome {
         if search.stores_distance { (Total::new(distance), row.1) } else { row }
     };
     let rows: Vec<Row> = found.into_iter().map(stored).collect();
-    call.db.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
-    call.db.keys.store_sorted(
-        target,
-        &rows,
-        if form == Form::Search { "geosearchstore" } else { "georadiusstore" },
-    );
-    call.reply.number(rows.len());
-    Ok(())
+    replace(call, target, rows, if form == Form::Search { "geosearchstore" } else { "georadiusstore" })
 }

@@ -16,7 +16,7 @@ const SETS_FIELDS: Resets =
     Resets::Keys(|args| Effect::SetMembers(args[2..].iter().step_by(2).copied().collect()));
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("hset", -4, ONE, |call| set(call, true)).resets(SETS_FIELDS),
+    write("hset", -4, ONE, |call| set(call, true)).resets(SETS_FIELDS).with(Flags::QUICK),
     write("hmset", -4, ONE, |call| set(call, false)).resets(SETS_FIELDS),
     write("hsetnx", 4, ONE, set_new).resets(ADDS),
     read("hget", 3, ONE, get).with(Flags::QUICK),

@@ -4,7 +4,7 @@ use super::{ADDS, ALL, Args, Call, Command, Flags, Growth, ONE, Outcome, read, w
 use crate::keyspace::entry::hyperloglog::{DENSE_BYTES, HyperLogLog, register_of};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("pfadd", -2, ONE, add).resets(ADDS),
+    write("pfadd", -2, ONE, add).resets(ADDS).with(Flags::QUICK),
     read("pfcount", -2, ALL, count),
     write("pfmerge", -2, ALL, merge).resets(ADDS).grows(Growth::Sum),
     write("pfdebug", 3, (2, 2, 1), debug).with(Flags::ADMIN),

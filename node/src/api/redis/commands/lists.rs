@@ -13,12 +13,12 @@ use crate::keyspace::trim::Trimmed;
 use crate::keyspace::types::list::{End, Items, item};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("lpush", -3, ONE, |call| push(call, End::Left, false)).grows(Growth::Items),
-    write("rpush", -3, ONE, |call| push(call, End::Right, false)).grows(Growth::Items),
+    write("lpush", -3, ONE, |call| push(call, End::Left, false)).grows(Growth::Items).with(Flags::QUICK),
+    write("rpush", -3, ONE, |call| push(call, End::Right, false)).grows(Growth::Items).with(Flags::QUICK),
     write("lpushx", -3, ONE, |call| push(call, End::Left, true)).grows(Growth::Items),
     write("rpushx", -3, ONE, |call| push(call, End::Right, true)).grows(Growth::Items),
-    write("lpop", -2, ONE, |call| pop(call, End::Left)).with(Flags::FREES),
-    write("rpop", -2, ONE, |call| pop(call, End::Right)).with(Flags::FREES),
+    write("lpop", -2, ONE, |call| pop(call, End::Left)).with(Flags::FREES).with(Flags::QUICK),
+    write("rpop", -2, ONE, |call| pop(call, End::Right)).with(Flags::FREES).with(Flags::QUICK),
     read("llen", 2, ONE, len),
     read("lrange", 4, ONE, get_range),
     read("lindex", 3, ONE, get),

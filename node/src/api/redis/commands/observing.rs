@@ -91,7 +91,9 @@ impl Call<'_> {
     /// most.
     fn is_quick(&self, command: &Command) -> bool {
         let is_short = |argument: &&[u8]| argument.len() < SHORT;
+        // In a transaction, their time would be charged to the next command that is measured.
         command.has(Flags::QUICK)
+            && !self.session.is_in_transaction
             && self.reply.bytes.len() < SHORT
             && self.args.len() < 8
             && self.args.iter().all(is_short)

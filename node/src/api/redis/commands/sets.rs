@@ -15,7 +15,7 @@ use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::random;
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("sadd", -3, ONE, add),
+    write("sadd", -3, ONE, add).with(Flags::QUICK),
     write("srem", -3, ONE, remove).with(Flags::FREES),
     read("scard", 2, ONE, len),
     read("sismember", 3, ONE, contains),
@@ -162,7 +162,7 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outco
             // The smallest set bounds the number of lookups.
             sets.sort_by_key(|set| set.len());
             let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
-            let common = first.iter().filter(|member| others.iter().all(|set| set.contains(&***member)));
+            let common = first.iter().filter(|member| others.iter().all(|set| set.contains::<Blob>(member)));
             common.take(max).cloned().collect()
         }
         Combined::Difference => {
@@ -171,8 +171,9 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outco
             let (small, large): (Vec<&OrSet<Blob>>, _) =
                 others.iter().flatten().partition(|set| set.len() * READ_COST < first.len());
             let gone: BTreeSet<&Blob> = small.into_iter().flat_map(OrSet::iter).collect();
-            let is_left =
-                |member: &&Blob| !gone.contains(member) && !large.iter().any(|set| set.contains(&***member));
+            let is_left = |member: &&Blob| {
+                !gone.contains(member) && !large.iter().any(|set| set.contains::<Blob>(member))
+            };
             first.iter().filter(is_left).cloned().collect()
         }
     })

@@ -15,6 +15,7 @@ use super::table::counted;
 use super::{Args, Call, Command, Flags, Growth, ONE, Outcome, REMOVES_MEMBERS, Resets, SYNTAX, read, write};
 use crate::api::redis::reply::Reply;
 use crate::cluster::catch_up::Effect;
+use crate::db::budget::size_of_all;
 use crate::error::Error;
 use crate::keyspace::entry::Field;
 use crate::keyspace::entry::decimal::float;
@@ -23,7 +24,7 @@ use crate::keyspace::ranks::Row;
 use crate::keyspace::types::zset::Condition;
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("zadd", -4, ONE, add).resets(Resets::Keys(effect_of_add)),
+    write("zadd", -4, ONE, add).resets(Resets::Keys(effect_of_add)).with(Flags::QUICK),
     write("zincrby", 4, ONE, raise).resets(Resets::Keys(effect_of_raise)),
     write("zrem", -3, ONE, remove).with(Flags::FREES).resets(REMOVES_MEMBERS),
     read("zcard", 2, ONE, len),
@@ -133,6 +134,14 @@ fn add(call: &mut Call<'_>) -> Outcome {
     }
     let (new, changed) = call.db.keys.set_scores(key, &pairs, options)?;
     call.reply.number(if counts_changes { new + changed } else { new });
+    Ok(())
+}
+
+/// Replaces the value of a key by a sorted set, and answers with its length.
+pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: Vec<Row>, event: &'static str) -> Outcome {
+    call.db.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
+    call.reply.number(rows.len());
+    call.db.keys.store_sorted(key, rows, event);
     Ok(())
 }
 

@@ -195,11 +195,17 @@ impl Command {
         Command { shards: Some(find), ..self }
     }
 
-    /// Returns true for a write that adds no more than its arguments, if those are short.
+    /// Returns true for a write that adds no more than its arguments, if those are short. `MSET` writes each
+    /// pair on its own.
     pub(super) fn writes_little(&self, args: Args<'_>) -> bool {
+        let is_short =
+            |args: Args<'_>| args.iter().map(|arg| arg.len()).sum::<usize>() <= MAX_COALESCED_BYTES;
         self.kind == Kind::Write
-            && matches!(self.growth, Growth::Arguments | Growth::Items | Growth::Pairs)
-            && args.iter().map(|arg| arg.len()).sum::<usize>() <= MAX_COALESCED_BYTES
+            && match self.growth {
+                Growth::Arguments | Growth::Items => is_short(args),
+                Growth::Pairs => args[1..].chunks(2).all(is_short),
+                _ => false,
+            }
     }
 
     pub(super) const fn resets(self, resets: Resets) -> Self {

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::kernel::DotMap;
 use rejoin::{OrSet, Total};
 
-use super::answer;
-use super::ranges::replace;
+use super::{answer, replace};
 use crate::api::redis::commands::sets::{Combined, READ_COST};
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
 use crate::api::redis::lua::STOPPED;
@@ -94,7 +93,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Combines the sets of some keys. Returns the members by score, and whether the scores are wanted.
+/// Combines the sets of some keys. Returns the members in their order, and whether the scores are wanted.
 fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool)> {
     let (keys, options) = keys(call, at)?;
     let (mut weights, mut aggregate, mut with_scores) = (vec![1.0; keys.len()], Aggregate::Sum, false);
@@ -130,7 +129,7 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
     let row = |(member, score): (&Blob, f64)| (Total::new(score), member.clone());
     // A request can name a large set many times.
     let in_time = |_: &(&Blob, f64)| !call.is_late();
-    let mut rows: Vec<Row> = match how {
+    let rows: Vec<Row> = match how {
         Combined::Union => {
             let mut all = BTreeMap::new();
             for (member, score) in sets.iter().take_while(|_| !call.is_late()).flat_map(Source::iter) {
@@ -162,21 +161,19 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
     if call.is_late() {
         return Err(STOPPED.into());
     }
-    rows.sort_unstable();
     Ok((rows, with_scores))
 }
 
 pub(super) fn read(call: &mut Call<'_>, how: Combined) -> Outcome {
-    let (rows, with_scores) = combine(call, 1, how)?;
+    let (mut rows, with_scores) = combine(call, 1, how)?;
+    rows.sort_unstable();
     answer(call.reply, rows.len(), rows.iter(), with_scores);
     Ok(())
 }
 
 pub(super) fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
     let (rows, _) = combine(call, 2, how)?;
-    replace(call, call.args[1], &rows, event)?;
-    call.reply.number(rows.len());
-    Ok(())
+    replace(call, call.args[1], rows, event)
 }
 
 pub(super) fn count(call: &mut Call<'_>) -> Outcome {

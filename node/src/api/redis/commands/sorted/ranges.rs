@@ -186,9 +186,7 @@ pub(super) fn range(call: &mut Call<'_>, fixed: Option<(By, bool)>) -> Outcome {
 
 pub(super) fn store(call: &mut Call<'_>) -> Outcome {
     let rows = stored_rows(call, call.args)?;
-    replace(call, call.args[1], &rows, "zrangestore")?;
-    call.reply.number(rows.len());
-    Ok(())
+    super::replace(call, call.args[1], rows, "zrangestore")
 }
 
 pub(super) fn stored_size(call: &Call<'_>, args: Args<'_>) -> Outcome<usize> {
@@ -207,13 +205,6 @@ fn stored_rows(call: &Call<'_>, args: Args<'_>) -> Outcome<Vec<Row>> {
         let range = wanted.find(&ends, &ranks);
         ranks.rows(range).cloned().collect()
     }))
-}
-
-/// Replaces the value of a key by a sorted set.
-pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'static str) -> Outcome {
-    call.db.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
-    call.db.keys.store_sorted(key, rows, event);
-    Ok(())
 }
 
 pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
