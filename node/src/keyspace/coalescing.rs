@@ -4,11 +4,13 @@
 //! Only a node with one log coalesces. The strong keyspace must know the size of each request, and JetStream
 //! gets joined deltas anyway.
 
+use std::convert::Infallible;
+
 use rejoin::EditError;
 use rejoin::kernel::Handle;
 
 use super::Keyspace;
-use super::entry::Keys;
+use super::entry::{Keys, View, clear};
 
 /// The size of a command's arguments up to which its writes are coalesced. Larger ones gain nothing.
 pub(crate) const MAX_COALESCED_BYTES: usize = 512;
@@ -51,6 +53,24 @@ impl Keyspace {
         Ok((value, events))
     }
 
+    /// Removes an entry for eviction. Small removals share a delta, and only their bytes count for backpressure:
+    /// nothing slows eviction, so it would take all room from the writers of this node.
+    pub(super) fn clear_coalesced(&mut self, shard: usize, key: &[u8]) {
+        let bytes = |view: View<'_>| key.len() + view.removal_bytes(MAX_EVENTS);
+        self.coalesce(
+            self.view(key).is_some_and(|it| it.len() <= MAX_EVENTS && bytes(it) <= MAX_COALESCED_BYTES),
+        );
+        let joined = self.coalescing.joined;
+        let cleared = self.edit_shard(shard, |keys| {
+            clear(&mut keys.entry(key.into()));
+            Ok::<(), Infallible>(())
+        });
+        cleared.unwrap_or_else(|refused| panic!("{refused}"));
+        self.coalescing.joined = joined;
+        self.coalesce(false);
+        self.flush_full_delta();
+    }
+
     /// Appends the coalesced writes to the log.
     #[inline]
     pub(crate) fn flush_log(&mut self) {
@@ -88,6 +108,8 @@ mod tests {
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::types::list::End;
+    use crate::keyspace::types::zset::Condition;
 
     /// Returns the number of deltas after some requests, which write three keys each.
     fn deltas(mut keys: Keyspace, are_small: impl Fn(u8) -> bool) -> u64 {
@@ -129,6 +151,35 @@ mod tests {
                 .for_each(|n| keys.set_string(&n.to_be_bytes(), StringValue::new(&b"v"[..], NEVER)));
         });
         assert_eq!(deltas, 5);
+    }
+
+    #[test]
+    fn many_members_are_encoded_as_they_are_added() {
+        let names: Vec<[u8; 4]> = (0..4_096_u32).map(u32::to_be_bytes).collect();
+        let names: Vec<&[u8]> = names.iter().map(|name| &name[..]).collect();
+        let scores: Vec<(f64, &[u8])> = names.iter().map(|name| (1.0, *name)).collect();
+        let (deltas, _) = logged(|keys| {
+            assert_eq!(keys.push(b"list", End::Left, &names).unwrap(), 4_096);
+            assert_eq!(keys.add_members(b"set", &names).unwrap(), 4_096);
+            assert_eq!(keys.set_fields(b"hash", names.as_chunks().0).unwrap(), 2_048);
+            assert_eq!(keys.set_scores(b"sorted", &scores, Condition::default()).unwrap(), (4_096, 0));
+        });
+        assert_eq!(deltas, 14);
+        let (_, bytes) = logged(|keys| _ = keys.push(&b"k".repeat(100_000), End::Left, &names).unwrap());
+        assert!(bytes < 200_000, "a long key is logged once: {bytes}");
+    }
+
+    #[test]
+    fn small_evictions_share_deltas_and_count_only_as_those() {
+        let mut keys = Keyspace::new(Sharding::default());
+        keys.use_slices();
+        (0..64).for_each(|n| keys.set_string(&[n], StringValue::new(&b"v"[..], NEVER)));
+        let mut other = keys.all[0].fork();
+        keys.keep_logs();
+        (0..64).for_each(|n| keys.evict(&[n]));
+        assert_eq!((keys.all[0].log_position(), keys.coalescing.joined), (2, 0));
+        other.apply(keys.all[0].since(other.version()).unwrap());
+        assert!(other.is_empty());
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl Database {
         self,
         shard: &'a Keys,
         last: Option<&Blob>,
-    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + use<'a> {
+    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + Clone + use<'a> {
         let (first, end) = ([ESCAPE, self.0], [ESCAPE, self.0 + 1]);
         let first = if self.0 == 0 { Unbounded } else { Included(&first[..]) };
         let first = last.filter(|last| Database::of(last) == self).map_or(first, |last| Excluded(&**last));
@@ -71,7 +71,7 @@ impl Database {
 }
 
 /// Returns the entries of a shard in the databases that clients can select.
-pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Packed<Entry>)> {
+pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Packed<Entry>)> + Clone {
     shard.range::<[u8]>((Unbounded, Excluded(&[ESCAPE, Database::OBJECTS.0][..])))
 }
 

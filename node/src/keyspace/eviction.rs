@@ -10,8 +10,8 @@ use rejoin::codec::Packed;
 
 use super::accesses::Accesses;
 use super::database::selectable;
-use super::entry::{Blob, Entry, NEVER, View, clear, expire};
-use super::expiry::{Index, Slot, TOMBSTONE, deadline_of};
+use super::entry::{Blob, Entry, NEVER, expire};
+use super::expiry::{Index, Slot, TOMBSTONE, deadline_in};
 use super::{Keyspace, after};
 use crate::config::Policy;
 
@@ -65,9 +65,7 @@ impl Keyspace {
             let mut due: Vec<&Slot> =
                 due.flat_map(|due| due.filter(|(_, key)| may_go(key)).take(n)).collect();
             due.sort_unstable();
-            due.into_iter()
-                .take(n)
-                .filter_map(|(_, key)| Some((key, self.all[self.of(key)].get(key)?.peek())))
+            due.into_iter().take(n).filter_map(|(_, key)| Some((key, self.all[self.of(key)].get(key)?)))
         };
         let mut found: Vec<_> = match self.policy {
             Policy::Noeviction => return Vec::new(),
@@ -75,13 +73,14 @@ impl Keyspace {
             _ => expiring_until(self.now, n).collect(),
         };
         let samples = if self.accesses.is_some() { MIN_SAMPLES.max(SAMPLES * n) } else { n };
-        let is_candidate = |view: View<'_>| match deadline_of(view) {
-            None => view.is_live(self.now) && !self.policy.is_volatile(),
-            Some(_) => true,
+        // Most samples are not evicted, and stay packed.
+        let is_live = |entry: &Packed<Entry>| {
+            entry.is_packed() && !entry.is_flagged() || entry.peek().view().is_live(self.now)
         };
-        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(DRAWS * samples);
-        let drawn = drawn.map(|(key, entry)| (key, entry.peek()));
-        let drawn = drawn.filter(|(key, entry)| is_candidate(entry.view()) && may_go(key));
+        let is_candidate =
+            |entry| deadline_in(entry).is_some() || !self.policy.is_volatile() && is_live(entry);
+        let drawn = self.draws(selectable).take(DRAWS * samples);
+        let drawn = drawn.filter(|(key, entry)| is_candidate(entry) && may_go(key));
         // Keys with an expiry may be too rare to be drawn.
         let soonest = std::iter::once_with(|| expiring_until(NEVER, samples)).flatten();
         let rank = |key| self.accesses.as_ref().map_or(0, |accesses| accesses.rank(key));
@@ -89,7 +88,7 @@ impl Keyspace {
             .chain(soonest)
             .filter(|(key, _)| found.iter().all(|(other, _)| other != key))
             .take(if found.len() < n { samples } else { 0 })
-            .map(|(key, entry)| ((entry.view().is_live(self.now), rank(key)), key, entry))
+            .map(|(key, entry)| ((is_live(entry), rank(key)), key, entry))
             .collect();
         ranked.sort_unstable_by_key(|(rank, key, _)| (*rank, *key));
         ranked.dedup_by_key(|(_, key, _)| *key);
@@ -97,7 +96,7 @@ impl Keyspace {
         let wanted = if self.accesses.is_some() { ranked.len().div_ceil(SAMPLES) } else { n };
         found
             .extend(ranked.into_iter().take(wanted.min(n - found.len())).map(|(_, key, entry)| (key, entry)));
-        found
+        found.into_iter().map(|(key, entry)| (key, entry.peek())).collect()
     }
 
     /// Returns at most `n` entries with an expiry that the sender of the incoming transfer lacks. The search follows
@@ -122,7 +121,7 @@ impl Keyspace {
             receiving.into_iter().flat_map(|keys| after(keys, Some(&start))).map_while(|(key, entry)| {
                 is_victim(key, entry).inspect(|_| last.clone_from(key)).map(|is| (is, key, entry))
             });
-        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(SAMPLES * n);
+        let drawn = self.draws(selectable).take(SAMPLES * n);
         let drawn = drawn.map(|(key, entry)| (is_victim(key, entry) == Some(true), key, entry));
         let visited = in_order.chain(drawn).take(*visits).inspect(|_| *visits -= 1);
         let found: BTreeMap<_, _> =
@@ -135,7 +134,7 @@ impl Keyspace {
     pub(crate) fn evict(&mut self, key: &[u8]) {
         let (shard, now) = (self.of(key), self.now);
         let deadline = if self.is_last_part(key, 0) {
-            self.writer_of(shard).edit_at(now, |keys| clear(&mut keys.entry(key.into())));
+            self.clear_coalesced(shard, key);
             self.index(shard, key)
         } else {
             // No client waits for the end of this removal. So other nodes, and this one after a crash, must

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use rejoin::codec::Packed;
+use smallvec::SmallVec;
 
 use super::database::{self, Database};
 use super::entry::{Blob, Entry, Keys, NEVER};
@@ -85,24 +86,26 @@ impl Keyspace {
     /// Returns a random key of a database.
     pub(crate) fn random(&self, database: Database) -> Option<&Blob> {
         // A drawn key may have expired. Then another one is drawn.
-        let drawn = std::iter::from_fn(|| self.draw(|shard| database.entries(shard, None))).take(100);
+        let drawn = self.draws(|shard| database.entries(shard, None)).take(100);
         // If nearly all keys have expired, the first one that has not is as good as any.
         let visible = drawn.filter(|(key, entry)| self.shows(key, entry));
         visible.chain(self.iter(database, self.sharding.all())).next().map(|(key, _)| key)
     }
 
-    /// Returns a random one of some entries of each shard. All are equally likely.
-    pub(super) fn draw<'a, I: ExactSizeIterator>(
+    /// Draws from some entries of each shard, without an end unless there are none. All are equally likely.
+    pub(super) fn draws<'a, I: ExactSizeIterator + Clone>(
         &'a self,
         entries: impl Fn(&'a Keys) -> I,
-    ) -> Option<I::Item> {
-        let shards = || self.all.iter().map(|shard| entries(shard));
-        let mut at = fastrand::usize(..shards().map(|entries| entries.len()).sum::<usize>().max(1));
-        shards().find_map(|mut entries| {
-            let len = entries.len();
-            entries.nth(at).or_else(|| {
-                at -= len;
-                None
+    ) -> impl Iterator<Item = I::Item> {
+        let shards: SmallVec<[I; 1]> = self.all.iter().map(|shard| entries(shard)).collect();
+        let total: usize = shards.iter().map(I::len).sum();
+        std::iter::from_fn(move || {
+            let mut at = fastrand::usize(..total.max(1));
+            shards.iter().find_map(|entries| {
+                entries.clone().nth(at).or_else(|| {
+                    at -= entries.len();
+                    None
+                })
             })
         })
     }
