@@ -45,7 +45,7 @@ impl Redis {
             ("$", Ok(len)) => {
                 let mut text = vec![0; len + 2];
                 self.0.0.read_exact(&mut text).unwrap();
-                String::from_utf8(text[..len].into()).unwrap()
+                String::from_utf8_lossy(&text[..len]).into()
             }
             ("*", Ok(len)) => (0..len).map(|_| self.answer()).collect::<Vec<_>>().join(" "),
             ("$" | "*", Err(_)) => "nil".into(),

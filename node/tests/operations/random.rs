@@ -49,6 +49,20 @@ const COMMANDS: &[&str] = &[
     "PERSIST k",
     "RENAME k k",
     "COPY k k REPLACE",
+    "PFADD k m",
+    "PFMERGE k k",
+    "GEOADD k n n m",
+    "XADD k * m v",
+    "MOVE k 1",
+    "COPY k k DB 1 REPLACE",
+    "EVAL return(redis.call('sadd',KEYS[1],redis.call('incr',KEYS[2]))) 2 k k",
+    "XADD jobs * m v",
+    "XADD jobs MAXLEN 8 * m v",
+    "XGROUP CREATE jobs workers 0 MKSTREAM",
+    "XREADGROUP GROUP workers m COUNT 2 STREAMS jobs >",
+    "XAUTOCLAIM jobs workers m 0 - COUNT 1",
+    "XGROUP DELCONSUMER jobs workers m",
+    "EVAL local\tp=redis.call('xpending','jobs','workers')[2]return(p)and(redis.call('xack','jobs','workers',p)) 0",
 ];
 const KEYS: &[&str] = &["key-1", "key-2", "key-3", "key-4", "key-5", "key-6", "key-7", "key-8"];
 
@@ -68,7 +82,12 @@ const READS: &[&str] = &[
     "ZCOUNT k 0 5",
     "LRANGE k 0 -1",
     "LLEN k",
+    "PFCOUNT k",
+    "XRANGE k - +",
 ];
+/// The commands that read the stream with a consumer group, and the second database.
+const OTHER_READS: &[&str] =
+    &["XRANGE jobs - +", "XPENDING jobs workers", "XINFO GROUPS jobs", "SELECT 1", "KEYS *", "SELECT 0"];
 
 fn random(command: &str) -> String {
     let words = command.split(' ').map(|word| match word {
@@ -109,8 +128,9 @@ fn all_clients_read_the_same_after_random_commands_and_faults() {
             nodes.extend((0..3).map(|at| start(at, &ports)));
         }
         run(&["status", &url(ports[0]), &url(ports[1]), &url(ports[2]), "--wait", "30"]);
-        for (key, read) in KEYS.iter().flat_map(|key| READS.iter().map(move |read| (key, read))) {
-            let read = read.replace(" k", &format!(" {key}"));
+        let reads =
+            KEYS.iter().flat_map(|key| READS.iter().map(move |it| it.replace(" k", &format!(" {key}"))));
+        for read in reads.chain(OTHER_READS.iter().copied().map(String::from)) {
             let answers: Vec<String> = nodes.iter_mut().map(|(_, client)| client.ask(&read)).collect();
             assert!(
                 answers.iter().all(|answer| *answer == answers[0]),
