@@ -36,6 +36,7 @@
 //! format, such as JSON for a browser, or a document that contains a state.
 
 mod arranged;
+mod bit_packing;
 mod boxed;
 mod causality;
 pub(crate) mod collection;
@@ -45,7 +46,7 @@ mod copy;
 pub mod declared;
 pub(crate) mod described;
 pub(crate) mod digest;
-pub(crate) mod element;
+mod element;
 mod error;
 mod event;
 mod fact_list;
@@ -72,6 +73,7 @@ mod roots;
 mod rows;
 mod seq;
 pub(crate) mod shape;
+pub(crate) mod text_keys;
 mod time;
 #[doc(hidden)]
 pub mod variants;

@@ -1,5 +1,7 @@
 //! Replicas, events, times and versions as elements.
 
+use alloc::vec::Vec;
+
 use super::collection::read_few;
 use super::roots::{read_runs, write_runs};
 use super::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape, shape, time};
@@ -65,6 +67,7 @@ impl Element for Anchor {
 }
 
 /// A column has a bit for each time that equals the one before, and the differences of the others.
+/// A long one is [bit-packed](time::write_long).
 impl Element for Ticks {
     fn shape(shape: &mut Shape) {
         shape.code(shape::TICKS);
@@ -88,6 +91,11 @@ impl Element for Ticks {
     }
 
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {
+        if out.packs(values.clone()) {
+            let mut times = Vec::with_capacity(values.size_hint().0);
+            values.for_each(|value| times.push(*value));
+            return time::write_long(times, out);
+        }
         let mut others = values.clone();
         let Some(first) = others.next() else { return };
         first.write(out);
@@ -104,6 +112,9 @@ impl Element for Ticks {
     }
 
     fn read_column(n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Self)) -> Result<(), DecodeError> {
+        if input.is_packed(n) {
+            return time::read_long(n, input, take);
+        }
         let Some(others) = n.checked_sub(1) else { return Ok(()) };
         let mut before = Ticks::read(input)?;
         take(before);

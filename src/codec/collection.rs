@@ -66,6 +66,16 @@ impl<T: Element> Element for Box<T> {
         T::read_key(previous.map(Box::as_ref), input).map(Box::new)
     }
 
+    fn write_packed_keys(keys: &mut dyn Iterator<Item = &Self>, out: &mut Output<'_>) -> bool {
+        T::write_packed_keys(&mut keys.map(Box::as_ref), out)
+    }
+
+    fn read_packed_keys(n: usize, input: &mut Input<'_>) -> Result<Vec<Self>, DecodeError> {
+        let keys = T::read_packed_keys(n, input)?;
+        input.room::<T>(keys.len())?;
+        Ok(keys.into_iter().map(Box::new).collect())
+    }
+
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>)
     where
         Self: 'a,

@@ -18,6 +18,7 @@ use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::places::{self, Places, Visit};
 use super::range::{self, Changing, Copying, Range};
 use super::rows::{self, RowReader, RowWriter};
+use super::text_keys::MIN_PACKED_KEYS;
 use super::{
     BLOCK, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, event, few, shape,
 };
@@ -272,15 +273,18 @@ fn write_entries<'a, K: Element + 'a, C: 'a, I: ExactSizeIterator<Item = (&'a K,
     write: fn(&[&C], &mut FactWriter<'_, '_>),
 ) {
     runs(maps.clone().map(|map| map.len() as u64), writer.out);
-    let mut children = Few::new();
+    let is_packed =
+        !writer.out.is_compact() && maps.clone().map(|map| map.len() as u64).sum::<u64>() >= MIN_PACKED_KEYS;
+    let (mut keys, mut children) = (Few::new(), Few::new());
     for map in maps {
         let mut previous = None;
         for (key, child) in map {
-            key.write_key(previous, writer.out);
-            previous = Some(key);
+            keys.push((previous.replace(key), key));
             children.push(child);
             if children.len() == BLOCK {
+                write_keys(&keys, is_packed, writer.out);
                 write(&children, writer);
+                keys.clear();
                 children.clear();
                 // The reader drops the keys of a block once it has their values.
                 previous = None;
@@ -288,8 +292,37 @@ fn write_entries<'a, K: Element + 'a, C: 'a, I: ExactSizeIterator<Item = (&'a K,
         }
     }
     if !children.is_empty() {
+        write_keys(&keys, is_packed, writer.out);
         write(&children, writer);
     }
+}
+
+/// Writes the keys of a block. Each has the previous one of its map beside it.
+fn write_keys<K: Element>(keys: &[(Option<&K>, &K)], is_packed: bool, out: &mut Output<'_>) {
+    if !is_packed || !K::write_packed_keys(&mut keys.iter().map(|(_, key)| *key), out) {
+        for (previous, key) in keys {
+            key.write_key(*previous, out);
+        }
+    }
+}
+
+/// Reads the keys of a block, and checks that those of each map ascend.
+fn read_keys<K: Element + Ord>(
+    n: usize,
+    is_packed: bool,
+    are_first: &mut dyn Iterator<Item = bool>,
+    input: &mut Input<'_>,
+) -> Result<Few<K>, DecodeError> {
+    let packed = if is_packed { K::read_packed_keys(n, input)? } else { Vec::new() };
+    let mut keys = if packed.is_empty() { Few::with_capacity(n) } else { Few::from_vec(packed) };
+    for (at, is_first) in (0..n).zip(are_first) {
+        let previous = at.checked_sub(1).filter(|_| !is_first);
+        if at == keys.len() {
+            keys.push(K::read_key(previous.map(|previous| &keys[previous]), input)?);
+        }
+        input.check(previous.is_none_or(|previous| keys[previous] < keys[at]), DecodeErrorKind::Order)?;
+    }
+    Ok(keys)
 }
 
 /// Reads stores or changes, and passes them on.
@@ -303,18 +336,13 @@ fn read_entries<K: Element + Ord + Clone, C>(
     is_empty: fn(&C) -> bool,
     take: &mut dyn FnMut(Vec<(K, C)>),
 ) -> Result<(), DecodeError> {
-    let mut is_first = sizes.iter().flat_map(|size| (0..*size).map(|n| n == 0));
+    let is_packed = !reader.input.is_compact() && sizes.iter().sum::<u64>() >= MIN_PACKED_KEYS;
+    let mut are_first = sizes.iter().flat_map(|size| (0..*size).map(|n| n == 0));
     let mut take = |pairs| take(into_vec(pairs));
     let mut wholes = Wholes::new(sizes, &mut take);
     for block in blocks(sizes) {
         reader.input.room::<K>(block)?;
-        let mut keys: Few<K> = Few::with_capacity(block);
-        for is_first in is_first.by_ref().take(block) {
-            let previous = keys.last().filter(|_| !is_first);
-            let key = K::read_key(previous, reader.input)?;
-            reader.input.check(previous.is_none_or(|previous| *previous < key), DecodeErrorKind::Order)?;
-            keys.push(key);
-        }
+        let keys: Few<K> = read_keys(block, is_packed, &mut are_first, reader.input)?;
         // The first key may belong to the same map as the last one of the previous block.
         let is_ascending = wholes.last().zip(keys.first()).is_none_or(|((last, _), first)| last < first);
         reader.input.check(is_ascending, DecodeErrorKind::Order)?;

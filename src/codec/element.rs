@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use uuid::Uuid;
 
-use super::input::CHUNK;
-use super::{DecodeError, DecodeErrorKind, Input, Output, Shape, shape};
+use super::bit_packing::{self, MIN_WIDTH};
+use super::{DecodeError, DecodeErrorKind, Input, Output, Shape, shape, text_keys};
 use crate::types::Total;
 
 /// A key or value that can be encoded.
@@ -103,6 +103,22 @@ pub trait Element: Sized {
         Self::read(input)
     }
 
+    /// Writes a block of the keys of a large state. Returns false, and writes nothing, if the type has no form for that.
+    #[doc(hidden)]
+    fn write_packed_keys(_: &mut dyn Iterator<Item = &Self>, _: &mut Output<'_>) -> bool {
+        false
+    }
+
+    /// Reads such a block; nothing if the type has no form for it. The caller checks the order.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    #[doc(hidden)]
+    fn read_packed_keys(_: usize, _: &mut Input<'_>) -> Result<Vec<Self>, DecodeError> {
+        Ok(Vec::new())
+    }
+
     /// Writes many values.
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>)
     where
@@ -183,10 +199,18 @@ impl Element for u8 {
     }
 }
 
-/// Numbers. A key is written as its difference to the previous key, minus one.
+/// Numbers. A key is written as its difference to the previous key, minus one. Long columns are
+/// [bit-packed](bit_packing), unless the numbers have 128 bits.
 macro_rules! integers {
     ($($int:ident $code:ident $method:ident $wide:ty;)+) => {
         $(
+            #[allow(
+                clippy::cast_lossless,
+                clippy::cast_possible_truncation,
+                clippy::cast_possible_wrap,
+                clippy::cast_sign_loss,
+                reason = "a long column has the bits of each number in an `i64`, and its reader checks them"
+            )]
             impl Element for $int {
                 fn shape(shape: &mut Shape) {
                     shape.code(shape::$code);
@@ -213,6 +237,30 @@ macro_rules! integers {
                     let more: $wide = input.number()?;
                     let key = more.checked_add(1).and_then(|more| integers!(@add $method previous more));
                     input.ok(key, DecodeErrorKind::Number)
+                }
+
+                fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {
+                    if Self::BITS > 64 || !out.packs(values.clone()) {
+                        return values.for_each(|value| value.write(out));
+                    }
+                    let mut numbers = Vec::with_capacity(values.size_hint().0);
+                    values.for_each(|value| numbers.push(*value as i64));
+                    bit_packing::write(&numbers, MIN_WIDTH, out);
+                }
+
+                fn read_column(
+                    n: usize,
+                    input: &mut Input<'_>,
+                    take: &mut dyn FnMut(Self),
+                ) -> Result<(), DecodeError> {
+                    if Self::BITS > 64 || !input.is_packed(n) {
+                        return (0..n).try_for_each(|_| Self::read(input).map(&mut *take));
+                    }
+                    for number in bit_packing::read(n, MIN_WIDTH, input)? {
+                        input.check(number as Self as i64 == number, DecodeErrorKind::Number)?;
+                        take(number as Self);
+                    }
+                    Ok(())
                 }
             }
         )+
@@ -302,11 +350,7 @@ impl Element for char {
     }
 }
 
-/// The maximum number of bytes that a text may share with the previous key, so that a few bytes
-/// cannot stand for many.
-const SHARED: usize = 64;
-
-/// Texts. A key is written without the beginning that it shares with the previous one.
+/// Texts. [Keys](text_keys) share their prefixes.
 macro_rules! texts {
     ($($text:ty),+) => {
         $(
@@ -325,16 +369,25 @@ macro_rules! texts {
 
                 fn write_key(&self, previous: Option<&Self>, out: &mut Output<'_>) {
                     match previous {
-                        Some(previous) => write_text_after(self.as_bytes(), previous.as_bytes(), out),
+                        Some(previous) => text_keys::write_after(self.as_bytes(), previous.as_bytes(), out),
                         None => self.write(out),
                     }
                 }
 
                 fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
                     match previous {
-                        Some(previous) => read_text_after(previous.as_bytes(), input).map(Into::into),
+                        Some(previous) => text_keys::read_after(previous.as_bytes(), input).map(Into::into),
                         None => Self::read(input),
                     }
+                }
+
+                fn write_packed_keys(keys: &mut dyn Iterator<Item = &Self>, out: &mut Output<'_>) -> bool {
+                    text_keys::write_packed(&mut keys.map(|key| key.as_bytes()), out);
+                    true
+                }
+
+                fn read_packed_keys(n: usize, input: &mut Input<'_>) -> Result<Vec<Self>, DecodeError> {
+                    Ok(text_keys::read_packed(n, input)?.into_iter().map(Into::into).collect())
                 }
             }
         )+
@@ -351,30 +404,6 @@ pub(super) fn write_text(text: &str, out: &mut Output<'_>) {
 pub(super) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
     let n = input.number()?;
     let text = String::from_utf8(input.bytes(n)?);
-    input.ok(text.ok(), DecodeErrorKind::Value("a text"))
-}
-
-pub(crate) fn write_text_after(text: &[u8], previous: &[u8], out: &mut Output<'_>) {
-    // The common part may end within a character. The reader checks the text as a whole.
-    let pairs = text.iter().zip(previous).take(SHARED);
-    let common = pairs.take_while(|(a, b)| a == b).count();
-    out.count(common);
-    out.count(text.len() - common);
-    out.put(&text[common..]);
-}
-
-pub(crate) fn read_text_after(previous: &[u8], input: &mut Input<'_>) -> Result<String, DecodeError> {
-    let (common, n): (usize, usize) = (input.number()?, input.number()?);
-    let shared = &previous[..SHARED.min(previous.len())];
-    let old = input.ok(shared.get(..common), DecodeErrorKind::Number)?;
-    // `n` is a mere claim until the bytes have arrived.
-    let mut text = Vec::with_capacity(common + n.min(CHUNK));
-    text.extend_from_slice(old);
-    input.append(n, &mut text)?;
-    // The shared beginning must be as long as possible, so that a key has one form.
-    let shares_more = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
-    input.check(!shares_more, DecodeErrorKind::Number)?;
-    let text = String::from_utf8(text);
     input.ok(text.ok(), DecodeErrorKind::Value("a text"))
 }
 

@@ -1,8 +1,11 @@
 //! Dots in columns: the replica, with the number of its dots in a row; and each counter as the
-//! difference to the previous one of that replica, starting from its first event.
+//! difference to the previous one of that replica, starting from its first event. The counters of
+//! a long column are [bit-packed](bit_packing) instead, ordered by their replicas.
 
 use alloc::rc::Rc;
+use alloc::vec::Vec;
 
+use super::bit_packing::{self, MIN_WIDTH};
 use super::{BLOCK, DecodeError, DecodeErrorKind, Few, Input, Output, few};
 use crate::causality::{Counters, Dot, Names, ReplicaId, Tag, Version};
 
@@ -77,12 +80,35 @@ impl<'a, 'o> FactWriter<'a, 'o> {
     pub(super) fn dots(&mut self, dots: &[(u32, u64)]) {
         runs(dots.iter().map(|(place, _)| u64::from(*place)), self.out);
         let last = &mut self.last[..];
+        if self.out.packs(dots.iter()) {
+            let order = by_replica(dots.iter().map(|(place, _)| *place));
+            let counters: Vec<i64> = order.into_iter().map(|(_, at)| dots[at].1.cast_signed()).collect();
+            dots.iter().for_each(|(place, counter)| last[*place as usize] = *counter);
+            return bit_packing::write(&counters, MIN_WIDTH, self.out);
+        }
         for (place, counter) in dots {
             let last = &mut last[*place as usize];
             self.out.signed(counter.cast_signed() - last.cast_signed() - 1);
             *last = *counter;
         }
     }
+}
+
+/// Returns the replicas of a long column with their positions, in the order in which the counters are written.
+fn by_replica(replicas: impl Iterator<Item = u32>) -> Vec<(u32, usize)> {
+    let mut order: Vec<_> = replicas.zip(0..).collect();
+    order.sort_unstable();
+    order
+}
+
+/// Reads the counters of a long column, and returns them in the order of its dots.
+fn read_counters(replicas: &[u32], input: &mut Input<'_>) -> Result<Vec<u64>, DecodeError> {
+    let (packed, mut counters) =
+        (bit_packing::read(replicas.len(), MIN_WIDTH, input)?, alloc::vec![0; replicas.len()]);
+    for ((_, at), counter) in by_replica(replicas.iter().copied()).into_iter().zip(packed) {
+        counters[at] = counter.cast_unsigned();
+    }
+    Ok(counters)
 }
 
 fn place(at: usize) -> u32 {
@@ -176,10 +202,14 @@ impl<'a, 'i> FactReader<'a, 'i> {
         debug_assert!(n <= BLOCK);
         let (input, places) = (&mut *self.input, &mut self.places[..]);
         let replicas: Few<u32> = read_runs(n, input)?;
+        let packed = if input.is_packed(n) { read_counters(&replicas, input)? } else { Vec::new() };
         let mut tags = Few::with_capacity(n);
-        for replica in &replicas[..] {
+        for (at, replica) in replicas.iter().enumerate() {
             let place = input.ok(places.get_mut(*replica as usize), DecodeErrorKind::Replica)?;
-            let counter = (place.last + 1).checked_add_signed(input.signed()?);
+            let counter = match packed.get(at) {
+                Some(counter) => Some(*counter),
+                None => (place.last + 1).checked_add_signed(input.signed()?),
+            };
             let counter = counter.filter(|n| (1..=Dot::MAX_COUNTER).contains(n));
             place.last = input.ok(counter, DecodeErrorKind::Number)?;
             // A replica in the table that is never named would be a second form.

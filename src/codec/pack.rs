@@ -58,8 +58,12 @@ impl Book {
             counts_after.push([0; 256]);
             counts_after.len() - 1
         });
-        for part in parts(bytes) {
-            pairs(part).for_each(|(before, byte)| counts_after[places[before]][byte] += 1);
+        if let [shared] = &mut counts_after[..] {
+            *shared = counts;
+        } else {
+            for part in parts(bytes) {
+                pairs(part).for_each(|(before, byte)| counts_after[places[before]][byte] += 1);
+            }
         }
         Book {
             bytes: (0..256).filter(|byte| counts[*byte] > 0).collect(),

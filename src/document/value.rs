@@ -8,6 +8,7 @@ mod write;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
@@ -100,6 +101,14 @@ impl Element for Value {
 
     fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         with_type(input, |of, input| read::key(of, previous, input))
+    }
+
+    fn write_packed_keys(keys: &mut dyn Iterator<Item = &Self>, out: &mut Output<'_>) -> bool {
+        write::packed_keys(keys, out)
+    }
+
+    fn read_packed_keys(n: usize, input: &mut Input<'_>) -> Result<Vec<Self>, DecodeError> {
+        with_type(input, |of, input| read::packed_keys(of, n, input))
     }
 
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {

@@ -11,8 +11,7 @@ use super::{Events, MAX_SHORT_BYTES, Parts, Str, Thin, Value, Variant};
 use crate::causality::{Ticks, Version};
 use crate::codec::collection::read_few;
 use crate::codec::described::{Type, Types};
-use crate::codec::element::read_text_after;
-use crate::codec::{BLOCK, DecodeError, DecodeErrorKind, Element, Input, shape};
+use crate::codec::{BLOCK, DecodeError, DecodeErrorKind, Element, Input, shape, text_keys};
 use crate::kernel::Anchor;
 
 type Result<T> = core::result::Result<T, DecodeError>;
@@ -84,14 +83,23 @@ fn signed<N: Element + TryFrom<i64> + Into<i64>>(
 
 fn string(previous: Option<&Value>, input: &mut Input<'_>) -> Result<Value> {
     let text = if let Some(Value::String(previous)) = previous {
-        Some(Str::new(read_text_after(previous.as_bytes(), input)?))
+        Some(Str::new(text_keys::read_after(previous.as_bytes(), input)?))
     } else {
         match input.number()? {
             len @ ..=MAX_SHORT_BYTES => str::from_utf8(input.fetch(len)?).ok().and_then(Str::short),
             len => String::from_utf8(input.bytes(len)?).ok().map(Str::new),
         }
     };
-    let text = input.ok(text, DecodeErrorKind::Value("a text"))?;
+    charged(input.ok(text, DecodeErrorKind::Value("a text"))?, input)
+}
+
+/// Reads a long block of keys; nothing unless they are strings.
+pub(super) fn packed_keys(of: Type<'_>, n: usize, input: &mut Input<'_>) -> Result<Vec<Value>> {
+    let keys = if of.code() == shape::STRING { text_keys::read_packed(n, input)? } else { Vec::new() };
+    keys.into_iter().map(|key| charged(Str::new(key), input)).collect()
+}
+
+fn charged(text: Str, input: &mut Input<'_>) -> Result<Value> {
     if let Str::Long(bytes) = &text {
         input.room::<u8>(size_of::<Box<[u8]>>() + bytes.len())?;
     }
@@ -201,6 +209,13 @@ pub(super) fn column(
         // Walking a large type would take time, and no bytes.
         _ if n == 0 => Ok(()),
         shape::BOOL => bool::read_column(n, input, &mut |value| take(Value::Bool(value))),
+        shape::U16 => u16::read_column(n, input, &mut |value| take(Value::Unsigned(value.into()))),
+        shape::U32 => u32::read_column(n, input, &mut |value| take(Value::Unsigned(value.into()))),
+        shape::U64 => u64::read_column(n, input, &mut |value| take(Value::Unsigned(value))),
+        shape::I8 => i8::read_column(n, input, &mut |value| take(Value::Signed(value.into()))),
+        shape::I16 => i16::read_column(n, input, &mut |value| take(Value::Signed(value.into()))),
+        shape::I32 => i32::read_column(n, input, &mut |value| take(Value::Signed(value.into()))),
+        shape::I64 => i64::read_column(n, input, &mut |value| take(Value::Signed(value))),
         shape::TICKS => Ticks::read_column(n, input, &mut |value| take(Value::Ticks(value))),
         shape::OPTION => options(of.first(), n, input, take),
         shape::TUPLE => tuples(of, n, input, take),

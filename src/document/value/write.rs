@@ -6,8 +6,7 @@ use smallvec::SmallVec;
 use super::{Value, Variant};
 use crate::causality::Ticks;
 use crate::codec::described::Types;
-use crate::codec::element::write_text_after;
-use crate::codec::{BLOCK, Element, Output};
+use crate::codec::{BLOCK, Element, Output, text_keys};
 
 /// Collects the values of a column. That of a single event needs no heap.
 pub(super) fn collect<'a>(values: impl Iterator<Item = &'a Value>) -> SmallVec<[&'a Value; 4]> {
@@ -24,13 +23,25 @@ pub(super) fn key(value: &Value, previous: Option<&Value>, out: &mut Output<'_>)
         (Value::I128(n), Some(Value::I128(previous))) => n.write_key(Some(previous), out),
         (Value::Place(place), Some(Value::Place(previous))) => place.write_key(Some(previous), out),
         (Value::String(text), Some(Value::String(previous))) => {
-            write_text_after(text.as_bytes(), previous.as_bytes(), out);
+            text_keys::write_after(text.as_bytes(), previous.as_bytes(), out);
         }
         (Value::Variant(variant), Some(Value::Variant(previous))) => {
             Variants(SmallVec::from_elem((previous.0, codes(previous)), 1)).write(variant, out);
         }
         _ => single(value, out),
     }
+}
+
+/// Writes a long block of keys if they are strings.
+pub(super) fn packed_keys(keys: &mut dyn Iterator<Item = &Value>, out: &mut Output<'_>) -> bool {
+    let texts =
+        keys.map_while(|key| if let Value::String(text) = key { Some(text.as_bytes()) } else { None });
+    let mut texts = texts.peekable();
+    let are_texts = texts.peek().is_some();
+    if are_texts {
+        text_keys::write_packed(&mut texts, out);
+    }
+    are_texts
 }
 
 fn single(value: &Value, out: &mut Output<'_>) {
@@ -101,6 +112,15 @@ pub(super) fn column(values: &[&Value], out: &mut Output<'_>) {
         Some(Value::Bool(_)) => {
             bool::write_column(all.map(|value| bit(matches!(value, Value::Bool(true)))), out)
         }
+        // The bytes of a number do not depend on the width of its type.
+        Some(Value::Unsigned(_)) => u64::write_column(
+            all.filter_map(|value| if let Value::Unsigned(n) = value { Some(n) } else { None }),
+            out,
+        ),
+        Some(Value::Signed(_)) => i64::write_column(
+            all.filter_map(|value| if let Value::Signed(n) = value { Some(n) } else { None }),
+            out,
+        ),
         Some(Value::Ticks(_)) => {
             let times =
                 all.filter_map(|value| if let Value::Ticks(time) = value { Some(time) } else { None });

@@ -56,6 +56,8 @@ impl Written {
         let mut replica = Replica::<S>::with_id(id(1));
         let one = replica.edit_at(0, |store| write(store, T::nth(3))).delta;
         let many = replica.edit_at(0, |store| samples().for_each(|value| write(store, value))).delta;
+        // Enough for packed columns.
+        replica.edit_at(0, |store| (0..600).for_each(|n| write(store, T::nth(n))));
         assert!(Causal::<S>::decode(&replica.state().encode()).unwrap() == *replica.state());
         [one.encode(), many.encode(), replica.state().encode()]
             .into_iter()
@@ -113,7 +115,7 @@ fn in_stores<T: Sample + Ord + 'static>(written: &mut Written) {
 #[test]
 fn stores_with_one_description_have_the_same_bytes() {
     let written = &mut Written::default();
-    each!(in_stores(written): u32, Box<u32>, String, Arc<str>, (bool, String), Box<Both>, Json, BoxedJson);
+    each!(in_stores(written): u32, Box<u32>, String, Arc<str>, Box<String>, (bool, String), Box<Both>, Json, BoxedJson);
     written.causal::<List<char>, char>("elements", |list, value| list.push(value));
     written.causal::<Text, char>("elements", |text, value| text.push(&value.to_string()));
     assert_eq!([written.sharing::<List<u32>>("elements"), written.sharing::<Text>("elements")], [2, 1]);

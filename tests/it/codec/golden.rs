@@ -105,6 +105,40 @@ fn sets() {
     });
 }
 
+record! {
+    #[derive(Debug, PartialEq, Codec)]
+    struct Long {
+        prices: LwwMap<String, i16>,
+        words: Map<u8, OrSet<String>>,
+    }
+}
+
+#[test]
+fn long_columns() {
+    let mut writers = [0xA, 0xB].map(|n| Replica::<Long>::with_id(id(n)));
+    let mut state = Causal::<Long>::default();
+    for n in 0..520_i16 {
+        let (writer, mixed) = (&mut writers[usize::from(n % 3 == 0)], n.wrapping_mul(12_345));
+        let written = writer.edit_at(1_700_000_000_000 + u64::from(n.unsigned_abs() / 5), |long| {
+            long.prices.insert(format!("thé {mixed}"), mixed / 8);
+            long.words.entry(n.to_le_bytes()[0] % 100).insert(format!("word {}", n / 100));
+        });
+        state.apply(written.delta);
+    }
+    let bytes = state.encode();
+    assert_file_has("long.state", &bytes);
+    assert_eq!(Causal::decode(&bytes).as_ref(), Ok(&state));
+    assert_eq!(Causal::<Document>::decode(&bytes).unwrap().encode(), bytes);
+    // The file is too long for every corruption.
+    for at in (0..bytes.len()).step_by(if std::env::var_os("REJOIN_DEEP").is_some() { 1 } else { 13 }) {
+        let mut corrupted = bytes.clone();
+        corrupted[at] ^= 1 << (at % 8);
+        let typed = Causal::<Long>::decode(&corrupted).map(|other| other.encode());
+        let untyped = Causal::<Document>::decode(&corrupted).map(|other| other.encode());
+        assert!([typed, untyped].into_iter().flatten().all(|again| again == corrupted), "byte {at}");
+    }
+}
+
 #[test]
 fn sequences() {
     causal::<Text>("text", |text, n| match n {

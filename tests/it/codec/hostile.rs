@@ -374,11 +374,10 @@ fn duplicates_are_found_among_many_events_of_several_replicas() {
     assert_eq!(Causal::decode(&bytes).as_ref(), Ok(&all));
     for n in [1, 699, 700] {
         let mut bytes = bytes.clone();
-        // The numbers are steps between the events of one replica. Most of them are a byte for the
-        // next event.
+        // The numbers are steps between the events of one replica. Most of them are 1, folded.
         let at = bytes.len() - n;
-        assert_eq!(bytes[at], 0);
-        bytes[at] = 1;
+        assert_eq!(bytes[at], 2);
+        bytes[at] = 0;
         assert_ne!(Causal::<OrSet<u16>>::decode(&bytes).as_ref(), Ok(&all));
         assert!(Causal::<OrSet<u16>>::decode(&bytes).is_err());
     }

@@ -188,6 +188,12 @@ type Deep = Map<u16, Map<u8, Map<u8, Map<u8, EwFlag>>>>;
 fn sets_and_maps_are_read() {
     assert_eq!(both::<OrSet<u64>>(|set| set.extend(0..50_000)), [true; 2]);
     assert_eq!(both::<OrSet<String>>(|set| set.extend((0..9_000).map(|n| n.to_string()))), [true; 2]);
+    // Packed keys: with long prefixes, and with suffixes whose codes have one bit.
+    assert_eq!(both::<OrSet<String>>(|set| set.extend((0..9_000).map(|n| format!("{n:064}")))), [true; 2]);
+    assert_eq!(
+        both::<OrSet<String>>(|set| set.extend((0..9_000).map(|n| format!("{n:b}{:099}", 0)))),
+        [true; 2]
+    );
     assert_eq!(
         both::<LwwMap<u32, String>>(|map| (0..9_000).for_each(|n| _ = map.insert(n, "x".into()))),
         [true; 2]
@@ -233,6 +239,11 @@ fn records_with_little_in_them() {
         }
     };
     assert_eq!(both::<Map<String, Wide>>(some), [true; 2]);
+    // Packing leaves the keys enough bytes to pay for their records.
+    let named = |map: &mut Edit<'_, Map<String, Wide>>| {
+        (0..9_000).for_each(|n| map.entry(format!("user{n}@example.com")).a.enable());
+    };
+    assert_eq!(both::<Map<String, Wide>>(named), [true; 2]);
     let chains = |map: &mut Edit<'_, Map<u16, Tree>>| (0..300).for_each(|n| write(&mut map.entry(n), 60));
     assert_eq!(both::<Map<u16, Tree>>(chains), [true, false]);
 }

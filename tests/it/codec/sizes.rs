@@ -58,6 +58,17 @@ fn values_written_together_take_one_bit_each_for_the_time() {
 }
 
 #[test]
+fn a_map_of_short_random_keys_takes_twelve_bytes_each() {
+    let mut map = Replica::<LwwMap<String, u64>>::with_id(id(1));
+    for n in 0..20_000 {
+        map.edit_at(n / 300, |map| map.insert(format!("key-{:08x}", mix(n) >> 32), mix(!n) >> 40));
+    }
+    let bytes = map.state().encode().len();
+    println!("{bytes} bytes for 20000 keys with 32 random bits, and values with 24");
+    assert!(bytes <= 12 * 20_000, "{bytes} bytes");
+}
+
+#[test]
 fn removed_members_leave_nothing() {
     let mut set = Replica::<OrSet<u64>>::with_id(id(1));
     for n in 0..10_000 {

@@ -1,6 +1,6 @@
 //! A reader that follows `docs/format.md`, and uses nothing of the crate. It trusts its input.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use Value::{Bytes, List, Number, Signed, Text, Variant};
 
@@ -218,6 +218,20 @@ impl<'a> Untyped<'a> {
                 let mut variants = Variants::new();
                 (0..n).map(|_| self.variant(&mut variants)).collect()
             }
+            0x04..=0x06 if n >= 128 => {
+                self.long(n).into_iter().map(|n| Number(n.cast_unsigned().into())).collect()
+            }
+            0x08..=0x0B if n >= 128 => self.long(n).into_iter().map(|n| Signed(n.into())).collect(),
+            0x22 if n >= 128 => {
+                let repeats = if self.byte() == 1 { self.bits(n - 1) } else { vec![false; n - 1] };
+                let (bits, mut at) = (self.number(), 0);
+                let all = self.long(n - repeats.iter().filter(|is| **is).count());
+                let numbers = [true].into_iter().chain(repeats).map(|is_same| {
+                    at += usize::from(!is_same);
+                    u128::from(all[at].cast_unsigned())
+                });
+                numbers.map(|n| Number((n >> bits << 16) + n % (1 << bits))).collect()
+            }
             0x22 if n > 0 => {
                 let mut times = vec![self.number()];
                 for is_same in self.bits(n - 1) {
@@ -228,6 +242,71 @@ impl<'a> Untyped<'a> {
             }
             _ => (0..n).map(|_| self.value(of)).collect(),
         }
+    }
+
+    /// Reads a long column of numbers.
+    fn long(&mut self, n: usize) -> Vec<i64> {
+        let (form, least) = (usize::from(self.byte()), self.signed());
+        let (width, mut number) = (form.saturating_sub(2), least);
+        let bits = self.bits(n * width);
+        let numbers = (0..n).map(|at| {
+            number = match form {
+                0 => least + self.number().cast_signed(),
+                1 => number + self.signed(),
+                _ => least + bits[at * width..][..width].iter().rfold(0, |n, bit| n << 1 | i128::from(*bit)),
+            };
+            i64::from_le_bytes(number.to_le_bytes()[..8].try_into().unwrap())
+        });
+        numbers.collect()
+    }
+
+    /// Reads packed bytes.
+    fn packed(&mut self) -> Vec<u8> {
+        let n = self.count();
+        if n < 128 {
+            return self.take(n).into();
+        }
+        let bits_of =
+            |bytes: &'a [u8]| bytes.iter().flat_map(|byte| (0..8).rev().map(move |at| byte >> at & 1));
+        let mut head = bits_of(self.string());
+        let mut take = |n| head.by_ref().take(n).fold(0, |n, bit| n << 1 | bit);
+        let occurring: Vec<u8> = (0..=255).filter(|_| take(1) == 1).collect();
+        let frequent: Vec<_> = occurring.iter().copied().filter(|_| take(1) == 1).map(Some).collect();
+        // For the frequent byte before, and the length and the value of a code.
+        let mut codes = BTreeMap::new();
+        for before in [None].iter().chain(&frequent) {
+            let lengths = occurring.iter().map(|byte| (if take(1) == 1 { take(4) + 1 } else { 0 }, *byte));
+            let mut next = 0_u32;
+            for (len, byte) in lengths.filter(|(len, _)| *len > 0).collect::<BTreeSet<_>>() {
+                codes.insert((*before, len, next >> (11 - len)), byte);
+                next += 1 << (11 - len);
+            }
+        }
+        let mut bytes = Vec::new();
+        for quarter in 1..=4 {
+            let (mut bits, mut before, mut len, mut code) = (bits_of(self.string()), Some(0), 0, 0);
+            while bytes.len() < n.min(quarter * n.div_ceil(4)) {
+                (len, code) = (len + 1, code << 1 | u32::from(bits.next().unwrap()));
+                if let Some(byte) = codes.get(&(before.filter(|_| frequent.contains(&before)), len, code)) {
+                    bytes.push(*byte);
+                    (before, len, code) = (Some(*byte), 0, 0);
+                }
+            }
+        }
+        bytes
+    }
+
+    /// Reads a long block of strings that are keys.
+    fn packed_keys(&mut self, n: usize) -> Vec<Value> {
+        let (before, mut key) = (self.0.len(), Vec::new());
+        let (lengths, prefixes, mut suffixes) = (self.long(n), self.packed(), self.packed().into_iter());
+        self.take((n + n.max(suffixes.len() / 2)).saturating_sub(before - self.0.len()));
+        let keys = lengths.into_iter().zip(prefixes).map(|(len, prefix)| {
+            key.truncate(prefix.into());
+            key.resize_with(len.try_into().unwrap(), || suffixes.next().unwrap());
+            text(&key)
+        });
+        keys.collect()
     }
 
     fn runs(&mut self, n: usize) -> Vec<usize> {
@@ -251,12 +330,18 @@ impl<'a> Untyped<'a> {
         for block in blocks(sizes.iter().sum()) {
             if of.code == 0x30 {
                 self.runs(block);
-                (0..block).for_each(|_| _ = self.signed());
+                if block < 128 {
+                    (0..block).for_each(|_| _ = self.signed());
+                } else {
+                    self.long(block);
+                }
                 parts.extend(self.column(&of.parts[0], block));
                 continue;
             }
-            let (mut keys, mut previous, mut variants) = (Vec::new(), None, Variants::new());
-            for is_first in are_first.by_ref().take(block) {
+            let is_packed = of.parts[0].code == 0x10 && sizes.iter().sum::<usize>() >= 512;
+            let mut keys = if is_packed { self.packed_keys(block) } else { Vec::new() };
+            let (mut previous, mut variants) = (None, Variants::new());
+            for is_first in are_first.by_ref().take(block).filter(|_| !is_packed) {
                 if is_first {
                     (previous, variants) = (None, Variants::new());
                 }
