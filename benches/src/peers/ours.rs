@@ -138,12 +138,13 @@ impl Table for OurNested {
 /// A document that keeps its writes in a log, from which it computes differences.
 pub struct OurDocument {
     writer: rejoin::Replica<LwwMap<String, i64>>,
-    log: Delta<LwwMap<String, i64>>,
+    /// The deltas since the start, from which differences are made.
+    log: Vec<Delta<LwwMap<String, i64>>>,
 }
 
 impl OurDocument {
     fn over(state: Causal<LwwMap<String, i64>>) -> Self {
-        OurDocument { writer: rejoin::Replica::with_ids(state, next_id), log: Delta::default() }
+        OurDocument { writer: rejoin::Replica::with_ids(state, next_id), log: Vec::new() }
     }
 }
 
@@ -156,7 +157,7 @@ impl Replica for OurDocument {
 
     /// The fork has everything in the log, so it begins with an empty one.
     fn fork(&self) -> Self {
-        OurDocument { writer: self.writer.fork(), log: Delta::default() }
+        OurDocument { writer: self.writer.fork(), log: Vec::new() }
     }
 
     fn merge(&mut self, other: &mut Self) {
@@ -166,12 +167,7 @@ impl Replica for OurDocument {
 
 impl TextMap for OurDocument {
     fn set_all(&mut self, pairs: Vec<(String, i64)>) {
-        let delta = self.writer.edit(|map| map.extend(pairs)).delta;
-        if self.log.is_empty() {
-            self.log = delta;
-        } else {
-            self.log.join(delta);
-        }
+        self.log.push(self.writer.edit(|map| map.extend(pairs)).delta);
     }
 }
 
@@ -182,7 +178,7 @@ impl Document for OurDocument {
         let messages = pairs.into_iter().map(|(key, value)| {
             let delta = self.writer.edit(|map| map.insert(key, value)).delta;
             let bytes = delta.encode().len();
-            self.log.join(delta);
+            self.log.push(delta);
             bytes
         });
         messages.sum()
@@ -205,7 +201,12 @@ impl Document for OurDocument {
     }
 
     fn difference(&mut self, version: &Version) -> Vec<u8> {
-        self.log.without(version).encode()
+        let missing = self.log.iter().filter(|delta| !version.covers(delta.events()));
+        let joined = missing.map(|delta| delta.without(version)).reduce(|mut all, delta| {
+            all.join(delta);
+            all
+        });
+        joined.unwrap_or_default().encode()
     }
 
     fn apply_bytes(&mut self, bytes: &[u8]) {
