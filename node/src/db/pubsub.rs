@@ -37,28 +37,31 @@ impl Db {
 
     /// Queues a message for its subscribers on this node, after the notifications of earlier writes.
     pub(super) fn deliver(&mut self, message: Message) {
-        self.publish_notifications();
-        self.pubsub.messages.push_back(message);
+        let notifications = self.take_notifications();
+        self.pubsub.messages.extend(notifications.chain([message]));
     }
 
-    /// Queues the pending keyspace notifications for their subscribers.
-    pub(crate) fn publish_notifications(&mut self) {
+    /// Takes the queued messages, and then the pending keyspace notifications. A script may have left millions of
+    /// these, so each becomes a message only when it is delivered.
+    pub(crate) fn take_messages(&mut self) -> impl Iterator<Item = Message> + use<> {
+        std::mem::take(&mut self.pubsub.messages).into_iter().chain(self.take_notifications())
+    }
+
+    fn take_notifications(&mut self) -> impl Iterator<Item = Message> + use<> {
         // Those of a draft go into the log, as its messages do.
-        if let Role::Draft(_) = self.role {
-            return;
-        }
-        for Notification { event, key, .. } in self.keys.take_notifications() {
-            let (database, key) = (Database::of(&key), name_of(&key));
-            // The letters K and E in the setting enable these two kinds of channels.
-            let kinds =
-                [(b'K', "keyspace", key, event.as_bytes()), (b'E', "keyevent", event.as_bytes(), key)];
-            for (class, name, about, text) in kinds {
-                if self.keys.notified_classes().contains(&class) {
-                    let channel = [format!("__{name}@{database}__:").as_bytes(), about].concat().into();
-                    self.pubsub.messages.push_back(Message { channel, text: text.into(), is_shard: false });
-                }
-            }
-        }
+        let pending =
+            if let Role::Draft(_) = self.role { Vec::new() } else { self.keys.take_notifications() };
+        // The letters K and E in the setting enable the two kinds of channels.
+        let [by_key, by_event] = b"KE".map(|class| self.keys.notified_classes().contains(&class));
+        pending.into_iter().flat_map(move |Notification { event, key, .. }| {
+            let (database, key, event) = (Database::of(&key), name_of(&key), event.as_bytes());
+            let message = |kind: &str, about: &[u8], text: &[u8]| {
+                let channel = [format!("__{kind}@{database}__:").as_bytes(), about].concat().into();
+                Message { channel, text: text.into(), is_shard: false }
+            };
+            let keyspace = by_key.then(|| message("keyspace", key, event));
+            keyspace.into_iter().chain(by_event.then(|| message("keyevent", event, key)))
+        })
     }
 
     /// Queues a request that was executed for the monitors, if there are any.

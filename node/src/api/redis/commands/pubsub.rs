@@ -193,9 +193,6 @@ pub(in crate::api::redis) fn deliver(
     clients: &mut Clients,
     mut own: Option<(usize, &mut Reply)>,
 ) {
-    if db.keys.has_notifications() {
-        db.publish_notifications();
-    }
     let mut send = |slot: usize, write: &dyn Fn(&mut Reply)| match &mut own {
         Some((own, reply)) if *own == slot => write(reply),
         _ => clients.reply(slot).into_iter().for_each(write),
@@ -204,7 +201,10 @@ pub(in crate::api::redis) fn deliver(
         let line = monitor_line(&client, &words);
         db.pubsub.monitors.iter().for_each(|slot| send(*slot, &|reply| reply.put(&line)));
     }
-    while let Some(message) = db.pubsub.messages.pop_front() {
+    if db.pubsub.messages.is_empty() && !db.keys.has_notifications() {
+        return;
+    }
+    for message in db.take_messages() {
         for (slot, pattern) in db.pubsub.receivers(&message) {
             send(slot, &|reply| {
                 reply.push(3 + usize::from(pattern.is_some()));
