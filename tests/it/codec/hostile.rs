@@ -372,12 +372,13 @@ fn duplicates_are_found_among_many_events_of_several_replicas() {
     }
     let bytes = all.encode();
     assert_eq!(Causal::decode(&bytes).as_ref(), Ok(&all));
-    for n in [1, 699, 700] {
+    // The numbers are steps between the events of one replica. The last block is short, so its steps are
+    // less one. Each of these changes makes an event repeat the previous one.
+    for (n, next, again) in [(1, 0, 1), (699, 2, 0), (700, 2, 0)] {
         let mut bytes = bytes.clone();
-        // The numbers are steps between the events of one replica. Most of them are 1, folded.
         let at = bytes.len() - n;
-        assert_eq!(bytes[at], 2);
-        bytes[at] = 0;
+        assert_eq!(bytes[at], next);
+        bytes[at] = again;
         assert_ne!(Causal::<OrSet<u16>>::decode(&bytes).as_ref(), Ok(&all));
         assert!(Causal::<OrSet<u16>>::decode(&bytes).is_err());
     }
