@@ -67,7 +67,7 @@ impl Element for Anchor {
 }
 
 /// A column has a bit for each time that equals the one before, and the differences of the others.
-/// A long one is [bit-packed](time::write_long).
+/// A long one in a state is bit-packed.
 impl Element for Ticks {
     fn shape(shape: &mut Shape) {
         shape.code(shape::TICKS);
