@@ -31,8 +31,8 @@ pub(crate) fn worlds(_: &[&str]) -> Result {
 
 pub(crate) fn clippy(_: &[&str]) -> Result {
     [
-        "--all-features --all-targets",
-        "--all-features --test cluster",
+        "--all-features --all-targets --profile test",
+        "--all-features --test cluster --profile test",
         "--package rejoin",
         "--package rejoin --no-default-features",
         "--package rejoin-net --no-default-features --features client",

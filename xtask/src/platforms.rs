@@ -36,7 +36,7 @@ pub(crate) fn run(platforms: &[&str]) -> Result {
 fn cargo(arguments: &str, target: &str, crates: &str) -> Result<Command> {
     let mut cargo = command(&format!("cargo {arguments} --target {target}"));
     // The tests are optimised, since qemu is slow. Overflow checks and debug assertions stay on.
-    cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    cargo.env("CARGO_PROFILE_TEST_OPT_LEVEL", "1");
     if command("rustup target add").arg(target).run().is_err() {
         if !Path::new("/usr/bin/rustc").exists() {
             return Err(format!(

@@ -28,6 +28,8 @@ pub(crate) fn command(line: &str) -> Command {
 pub(crate) fn program(path: impl AsRef<Path>) -> Command {
     let mut command = Command::new(path.as_ref());
     command.current_dir(root()).env("PATH", search_path(None)).env("CARGO_TARGET_DIR", target(""));
+    // Builds and checks then share their dependencies with the tests.
+    command.env("CARGO_PROFILE_DEV_PANIC", "unwind");
     // Cargo sets these variables for xtask. Some build scripts watch them, and would run again.
     for (name, _) in env::vars_os() {
         if name.to_str().is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_")) {
