@@ -21,7 +21,7 @@ use crate::history::{Action, Key, Outcome, TAGS};
 use crate::host::{self, Host, address};
 use crate::load::{Load, filling};
 use crate::sandbox::{eventually, log, now, report, shell};
-use crate::{documents, nats, objects};
+use crate::{documents, jobs, nats, objects};
 
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -69,6 +69,11 @@ impl Layout {
     /// Returns the number of nodes with a port for S3.
     pub(crate) fn with_objects(self) -> usize {
         if self.has_applications && has_option("--s3-key") { self.linked } else { 0 }
+    }
+
+    /// Returns the number of nodes with clients of the job queue.
+    fn with_jobs(self) -> usize {
+        if self.has_applications { self.witness() } else { 0 }
     }
 
     pub(crate) fn is_evicting(self, node: usize) -> bool {
@@ -238,6 +243,10 @@ impl Cluster {
         let (hosts, confirmed) =
             (&self.hosts[..self.layout.with_objects()], self.load.shared().objects.clone());
         eventually(|| objects::check(hosts, &confirmed));
+        let (nodes, confirmed) = (self.layout.with_jobs(), self.load.shared().jobs.clone());
+        if nodes > 0 {
+            eventually(|| jobs::check(nodes + usize::from(witness.is_some()), &confirmed));
+        }
         if let Some(witness) = witness {
             self.hosts[witness].stop("KILL");
             fs::remove_dir_all(self.hosts[witness].data()).unwrap();
@@ -267,6 +276,10 @@ impl Cluster {
     /// Ends the run with all checks.
     pub(crate) fn finish(mut self) {
         self.converge();
+        let nodes = self.layout.with_jobs();
+        if nodes > 0 {
+            eventually(|| jobs::drain(nodes));
+        }
         self.hosts.iter_mut().for_each(Host::assert_no_crash);
         let shared = self.load.shared();
         let verdict = shared.history.check_reads().map_err(|violation| format!("{violation:?}"));
@@ -284,6 +297,8 @@ impl Cluster {
         }
         let edits = shared.confirmed.values().map(BTreeSet::len).sum();
         counts.insert("confirmed edits of documents".into(), edits);
+        let jobs = shared.jobs.len();
+        counts.insert("confirmed jobs".into(), jobs);
         for is_put in shared.objects.values() {
             *counts
                 .entry(format!("objects that were confirmed as {}", if *is_put { "put" } else { "deleted" }))
@@ -294,6 +309,7 @@ impl Cluster {
         counts.iter().for_each(|(name, count)| report(name, count));
         verdict.unwrap();
         assert!(edits >= 5 * self.layout.hubs(), "only {edits} edits of documents were confirmed");
+        assert!(jobs >= 5 * nodes, "only {jobs} jobs were confirmed");
     }
 }
 

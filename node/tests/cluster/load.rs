@@ -2,7 +2,7 @@
 //!
 //! Each node has a client of the Redis protocol, and a session over HTTP that also visits the other
 //! nodes. So a node that hangs does not hold up all clients. The [`applications`] and the clients
-//! of [`documents`] and [`objects`] start and stop with them.
+//! of [`documents`], [`jobs`] and [`objects`] start and stop with them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
@@ -15,9 +15,9 @@ use crate::client::{Client, has_route};
 use crate::cluster::Layout;
 use crate::documents::{self, Confirmed};
 use crate::history::{Action, ELEMENTS, History, Key, Kind, Request, TAGS};
-use crate::objects;
 use crate::promises::Ledger;
 use crate::sandbox::{eventually, now};
+use crate::{jobs, objects};
 
 /// The requests per second of all these clients.
 const RATE: u64 = 20;
@@ -49,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) is_running: bool,
     pub(crate) ledger: Ledger,
     pub(crate) confirmed: Confirmed,
+    pub(crate) jobs: jobs::Confirmed,
     pub(crate) objects: objects::Confirmed,
     /// The hash tags for which no application is waiting for answers.
     pub(crate) idle_tags: Vec<usize>,
@@ -86,6 +87,8 @@ impl Load {
             // Each pipeline makes an evicting node open a shard, which costs more than all its requests.
             let pause = if self.layout.is_evicting(node) { 800 } else { 40 };
             self.clients.push(thread::spawn(move || applications::run(&shared, rng, node, pause)));
+            let (shared, rng) = (self.shared.clone(), self.rng.fork());
+            self.clients.push(thread::spawn(move || jobs::run(&shared, rng, node)));
         }
         let with_objects = self.layout.with_objects();
         for &node in nodes.iter().filter(|node| **node < with_objects) {

@@ -10,6 +10,7 @@
 //! audit                    the checks of the applications' keys at the end of a run
 //! applications, promises   clients at a high rate, and the checker of expiry, counters and stock
 //! documents                clients of the hubs, and the check of their confirmed edits
+//! jobs                     a queue of scripts and a consumer group, and the check of its jobs
 //! objects                  S3 clients, and the check of their objects and chunks
 //! load, history            clients at a low rate, and the checker of consistency
 //! client, nats             requests to nodes and servers
@@ -28,6 +29,7 @@ mod engine;
 mod fault;
 mod history;
 mod host;
+mod jobs;
 mod lazy;
 mod load;
 mod nats;
