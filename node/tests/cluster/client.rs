@@ -227,7 +227,10 @@ impl Client {
 
 /// Returns true if HTTP can make a request.
 pub(crate) fn has_route(kind: Kind, action: Action) -> bool {
-    !matches!((kind, action), (Kind::Geo | Kind::HyperLogLog, _) | (Kind::Stream, Action::Add(_)))
+    !matches!(
+        (kind, action),
+        (Kind::Geo | Kind::HyperLogLog, _) | (Kind::Stream, Action::Add(_) | Action::Reset)
+    )
 }
 
 fn outcome(key: Key, action: Action, answer: io::Result<Value>) -> Outcome {
