@@ -672,6 +672,7 @@ impl Keyspace {
         // The log may not reach back to `before`. Then any key may have changed.
         let Some(delta) = self.all[shard].since(before) else {
             self.changes.add_all();
+            self.changes.end_absences(|key| self.sharding.of(key) == shard);
             self.reindex(shard);
             let removed = self.hidden.keys().chain(self.trims.keys()).filter(|key| self.of(key) == shard);
             let removed: Vec<Blob> = removed.cloned().collect();

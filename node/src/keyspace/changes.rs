@@ -93,8 +93,13 @@ impl Changes {
 
     /// Does the same, and also ends the watches of absent keys.
     pub(super) fn end_all(&mut self) {
-        self.absent.drain().for_each(|(_, watch)| watch.set_end(End::Unknown));
+        self.end_absences(|_| true);
         self.add_all();
+    }
+
+    /// Ends the watches of some absent keys. One that was set and deleted again leaves no trace in a state.
+    pub(super) fn end_absences(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
+        self.absent.extract_if(|key, _| is_ended(key)).for_each(|(_, watch)| watch.set_end(End::Unknown));
     }
 
     /// Records that any key of a database may have changed.

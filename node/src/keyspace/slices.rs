@@ -312,6 +312,7 @@ impl Keyspace {
         keys.work(uptime);
         if !was_merging && keys.is_merging() {
             merging.joined.insert(shard, before);
+            self.changes.end_absences(|key| self.sharding.of(key) == shard);
             // A quorum may wait for the version after a join.
             self.changed(shard);
         } else if has_work {
