@@ -167,8 +167,9 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.occupied(key).map(OccupiedEntry::remove)
     }
 
+    /// Returns the value of a key. `O(log n)`.
     #[inline]
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {

@@ -721,20 +721,14 @@ impl Keyspace {
 
     /// Builds the index of a shard anew.
     fn reindex(&mut self, shard: usize) {
-        self.indexes[shard] = Index::of(&self.all[shard], self.now);
+        self.indexes[shard] = Index::of(&self.all[shard]);
         if shard == self.sharding.of_objects() {
             self.changed_objects = ChangedObjects::ALL;
         }
     }
 
-    pub(crate) fn advance_indexes(&mut self) {
-        for root in self.loaded.members() {
-            self.indexes.get_mut(*root).into_iter().for_each(|index| index.advance(self.now));
-        }
-    }
-
     pub(crate) fn has_invisible(&self, shard: usize) -> bool {
-        self.indexes[shard].invisible(self.now).iter().any(|count| *count > 0)
+        self.indexes[shard].has_invisible(self.now)
     }
 
     pub(crate) fn has_deadlines(&self) -> bool {
@@ -757,7 +751,7 @@ impl Keyspace {
 
     #[cfg(test)]
     pub(crate) fn assert_invariants(&self) {
-        self.indexes.iter().zip(&self.all).for_each(|(index, keys)| index.assert_invariants(keys, self.now));
+        self.indexes.iter().zip(&self.all).for_each(|(index, keys)| index.assert_invariants(keys));
         assert_eq!(
             self.len(),
             Database::all().flat_map(|database| self.iter(database, self.sharding.all())).count()

@@ -152,7 +152,6 @@ impl Cluster {
     /// Begins rounds, counts their answers, and queues the purges that they permit. It is called at
     /// each tick.
     pub(super) fn run_rounds(&mut self, keys: &mut Keyspace, streams: Option<&dyn Streams>) {
-        keys.advance_indexes();
         // A purge is a write, and a backup may be a stale copy of a store whose members are not known yet.
         if self.member_state() != MemberState::Member || self.may_have_members(self.periods.grace) {
             self.expiry.purges.clear();

@@ -309,7 +309,6 @@ impl Db {
         let (strong, now) = (self.role.strong(), self.cluster.uptime());
         strong.requests.expire(now, &mut self.waits);
         strong.draft.iter_mut().for_each(|draft| draft.tick(now));
-        self.keys.advance_indexes();
         // A client may have left with the turn to pop an item.
         self.keys.signal_all_ready();
     }

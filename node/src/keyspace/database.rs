@@ -25,7 +25,6 @@ pub(crate) struct Database(u8);
 
 impl Database {
     pub(crate) const OBJECTS: Self = Database(Self::LAST + 1);
-    pub(crate) const COUNT: usize = Self::OBJECTS.0 as usize + 1;
     const LAST: u8 = 15;
 
     pub(crate) fn new(number: i64) -> Option<Self> {

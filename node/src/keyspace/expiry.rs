@@ -4,8 +4,10 @@
 //! order    (0, cart)   (900, rate)   |   (4000, login)
 //!          tombstone   expired      now  expiring
 //! ```
+//!
+//! Each database has such an order. So its visible keys are counted and drawn without a visit to the others.
 
-use std::collections::BTreeMap;
+use std::iter;
 use std::ops::{Bound, RangeBounds};
 
 use rejoin::Version;
@@ -30,20 +32,13 @@ pub(crate) struct Permit {
     pub(crate) keeps_deadlines: bool,
 }
 
-/// A number of entries for each database.
-type Counts = [usize; Database::COUNT];
-
 #[derive(Default)]
 pub(crate) struct Index {
-    order: SortedMap<Slot, ()>,
+    /// The order of each database, up to the last one that has needed it.
+    orders: Vec<SortedMap<Slot, ()>>,
     /// The same by key. After a write of another node, the entry no longer has its former deadline.
     /// A hash table would pause the clients when it grows.
-    deadlines: BTreeMap<Blob, u64>,
-    /// A recent time, and the number of entries that were invisible then.
-    counted: (u64, Counts),
-    indexed: Counts,
-    /// No deadline lies between that time and this one, so an idle node need not search.
-    quiet_until: u64,
+    deadlines: SortedMap<Blob, u64>,
 }
 
 /// Returns the deadline under which an entry belongs in the index; `None` if it does not.
@@ -62,17 +57,19 @@ pub(crate) fn deadline_in(entry: &Packed<Entry>) -> Option<u64> {
 }
 
 impl Index {
-    /// Indexes all entries of a shard. `O(n)`.
-    pub(crate) fn of(keys: &Keys, now: u64) -> Self {
-        let slots = keys.iter().filter_map(|(key, entry)| Some((deadline_in(entry)?, key.clone())));
-        let mut index = Index { order: slots.map(|slot| (slot, ())).collect(), ..Index::default() };
-        let until = |time| index.due(Bound::Unbounded, time);
-        (index.deadlines, index.indexed, index.counted) = (
-            until(NEVER).map(|(deadline, key)| (key.clone(), *deadline)).collect(),
-            count(until(NEVER)),
-            (now, count(until(now))),
-        );
-        index
+    /// Indexes all entries of a shard. `O(n log n)`.
+    pub(crate) fn of(keys: &Keys) -> Self {
+        let deadlines = keys.iter().filter_map(|(key, entry)| Some((key.clone(), deadline_in(entry)?)));
+        let deadlines: SortedMap<Blob, u64> = deadlines.collect();
+        let mut slots = deadlines.iter().map(|(key, deadline)| ((*deadline, key.clone()), ())).peekable();
+        let mut orders = Vec::new();
+        while slots.peek().is_some() {
+            let is_next = |((_, key), ()): &(Slot, ())| Database::of(key).index() == orders.len();
+            let order = iter::from_fn(|| slots.next_if(is_next)).collect();
+            orders.push(order);
+        }
+        drop(slots);
+        Index { orders, deadlines }
     }
 
     /// Sets the deadline of a key, and returns the former one.
@@ -83,16 +80,12 @@ impl Index {
         };
         if before != deadline {
             let database = Database::of(key).index();
+            self.orders.resize_with(self.orders.len().max(database + 1), SortedMap::default);
             if let Some(before) = before {
-                self.order.remove(&(before, key.into()));
-                self.counted.1[database] -= usize::from(before <= self.counted.0);
-                self.indexed[database] -= 1;
+                self.orders[database].remove(&(before, key.into()));
             }
             if let Some(deadline) = deadline {
-                self.order.insert((deadline, key.into()), ());
-                self.counted.1[database] += usize::from(deadline <= self.counted.0);
-                self.indexed[database] += 1;
-                self.quiet_until = self.quiet_until.min(deadline);
+                self.orders[database].insert((deadline, key.into()), ());
             }
         }
         before
@@ -103,74 +96,72 @@ impl Index {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.order.len()
+        self.deadlines.len()
     }
 
-    /// Returns the number of a database's visible entries.
+    /// Returns the number of a database's visible entries. `O(log n)`.
     pub(crate) fn expiring(&self, database: Database, now: u64) -> usize {
-        self.indexed[database.index()] - self.invisible(now)[database.index()]
+        self.orders.get(database.index()).map_or(0, SortedMap::len) - self.invisible(database, now)
     }
 
-    /// Returns the numbers of invisible entries. It takes a step for each deadline that has passed since the last
-    /// call of [`advance`](Self::advance).
-    pub(crate) fn invisible(&self, now: u64) -> Counts {
-        let (time, counts) = self.counted;
-        if (time..self.quiet_until).contains(&now) {
-            return counts;
+    /// Returns the number of its invisible ones. `O(log n)`.
+    pub(crate) fn invisible(&self, database: Database, now: u64) -> usize {
+        let order = self.orders.get(database.index());
+        order.map_or(0, |order| order.partition_point(|(deadline, _)| *deadline <= now))
+    }
+
+    pub(crate) fn has_invisible(&self, now: u64) -> bool {
+        self.orders.iter().filter_map(|order| order.iter().next()).any(|((first, _), ())| *first <= now)
+    }
+
+    /// Returns one of the visible keys of a database in the shard. Those with a deadline come first. `O(log² n)`.
+    pub(crate) fn nth_visible<'a>(
+        &'a self,
+        keys: &'a Keys,
+        database: Database,
+        now: u64,
+        n: usize,
+    ) -> Option<&'a Blob> {
+        let Some(n) = n.checked_sub(self.expiring(database, now)) else {
+            let slot = self.orders[database.index()].iter().nth(self.invisible(database, now) + n);
+            return slot.map(|((_, key), ())| key);
+        };
+        let entries = database.entries(keys, None);
+        let key_at = |at| entries.clone().nth(at).map(|(key, _)| key);
+        let earlier = self.deadlines.partition_point(|key| Database::of(key) < database);
+        // A binary search for the first entry up to which more than `n` have no deadline.
+        let (mut low, mut high) = (0, entries.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            let last = key_at(middle)?;
+            let indexed = self.deadlines.partition_point(|key| key <= last) - earlier;
+            (low, high) = if middle + 1 > indexed + n { (low, middle) } else { (middle + 1, high) };
         }
-        let (mut between, mut at) = (Counts::default(), self.rank_after(time.min(now)));
-        // Millions of keys may have one deadline. They are in the order of their databases.
-        let run = |(deadline, key): &Slot| (*deadline, Database::of(key));
-        while let Some((deadline, database)) = self.order.iter().nth(at).map(|(slot, ())| run(slot))
-            && deadline <= time.max(now)
-        {
-            let end = self.order.partition_point(|slot| run(slot) <= (deadline, database));
-            between[database.index()] += end - std::mem::replace(&mut at, end);
-        }
-        std::array::from_fn(
-            |at| if now >= time { counts[at] + between[at] } else { counts[at] - between[at] },
-        )
+        key_at(low)
     }
 
-    pub(crate) fn advance(&mut self, now: u64) {
-        if !(self.counted.0..self.quiet_until).contains(&now) {
-            self.counted = (now, self.invisible(now));
-            let next = self.order.iter().nth(self.rank_after(now));
-            self.quiet_until = next.map_or(NEVER, |((deadline, _), ())| *deadline);
-        }
-    }
-
-    fn rank_after(&self, time: u64) -> usize {
-        self.order.partition_point(|(deadline, _)| *deadline <= time)
-    }
-
-    /// Returns the entries from a position on whose deadline is not after `time`.
+    /// Returns the entries of all databases from a position on whose deadline is not after `time`, in order.
     pub(crate) fn due(&self, from: Bound<&Slot>, time: u64) -> impl Iterator<Item = &Slot> + use<'_> {
-        let first = self.order.partition_point(|slot| !(from, Bound::Unbounded).contains(slot));
-        self.order
-            .iter()
-            .skip(first)
-            .map(|(slot, ())| slot)
-            .take_while(move |(deadline, _)| *deadline <= time)
+        let is_before = |slot: &Slot| !(from, Bound::Unbounded).contains(slot);
+        let orders = self.orders.iter().filter(|order| !order.is_empty());
+        let mut all: Vec<_> =
+            orders.map(|order| order.iter().skip(order.partition_point(is_before)).peekable()).collect();
+        iter::from_fn(move || {
+            let heads = all.iter_mut().filter_map(|slots| Some((slots.peek()?.0, slots)));
+            let (slot, slots) = heads.min_by_key(|(slot, _)| *slot)?;
+            slots.next();
+            Some(slot).filter(|(deadline, _)| *deadline <= time)
+        })
+        .fuse()
     }
 
     /// Checks that the index equals one that is built anew.
     #[cfg(test)]
-    pub(crate) fn assert_invariants(&self, keys: &Keys, now: u64) {
-        let new = Index::of(keys, now);
-        assert!(
-            self.order.iter().eq(new.order.iter())
-                && self.deadlines == new.deadlines
-                && self.indexed == new.indexed
-        );
-        assert_eq!(self.invisible(now), count(new.due(Bound::Unbounded, now)));
+    pub(crate) fn assert_invariants(&self, keys: &Keys) {
+        let new = Index::of(keys);
+        assert!(self.deadlines.iter().eq(new.deadlines.iter()));
+        assert!(self.orders.iter().flatten().eq(new.orders.iter().flatten()));
     }
-}
-
-fn count<'a>(slots: impl Iterator<Item = &'a Slot>) -> Counts {
-    let mut counts = Counts::default();
-    slots.for_each(|(_, key)| counts[Database::of(key).index()] += 1);
-    counts
 }
 
 #[cfg(test)]
@@ -178,14 +169,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_with_one_deadline_are_counted_without_a_visit_to_each() {
+    fn the_due_entries_of_all_databases_are_in_one_order() {
         let mut index = Index::default();
-        for (n, database) in (0..30_000_u32).zip([0, 0, 7].into_iter().cycle().filter_map(Database::new)) {
-            index.set(&database.key(&n.to_le_bytes()), Some(1_000 + u64::from(n % 2)));
+        for (deadline, database) in (1..=9).zip([7, 0, 7, 2].into_iter().cycle().filter_map(Database::new)) {
+            index.set(&database.key(&[deadline]), Some(deadline.into()));
         }
-        let visits = rejoin::sim::visits();
-        let counts = [999, 1_000, 1_001].map(|now| index.invisible(now)).map(|all| (all[0], all[7]));
-        assert_eq!(counts, [(0, 0), (10_000, 5_000), (20_000, 10_000)]);
-        assert!(rejoin::sim::visits() - visits < 1_000);
+        let due = index.due(Bound::Included(&(2, Blob::EMPTY)), 8);
+        assert!(due.map(|(deadline, _)| *deadline).eq(2..=8));
+        assert_eq!([0, 2, 7, 9].map(|at| index.invisible(Database::new(at).unwrap(), 5)), [1, 1, 3, 0]);
     }
 }

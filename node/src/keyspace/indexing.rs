@@ -15,7 +15,6 @@ impl Keyspace {
     pub(crate) fn open(&mut self, shard: usize, replica: Replica<Keys>) {
         self.put(shard, replica);
         self.indexes[shard] = Index::default();
-        self.indexes[shard].advance(self.now);
         self.index_after(shard, None);
     }
 

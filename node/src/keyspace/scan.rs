@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::database::{self, Database};
 use super::entry::{Blob, Entry, Keys, NEVER};
+use super::lazy_free::Flush;
 use super::{Keyspace, Position};
 
 /// The maximum number of keys that are looked up to count those that were written during a flush.
@@ -43,12 +44,14 @@ impl Keyspace {
         let is_counted =
             |key: &&Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
         let hidden = self.hidden.keys().filter(is_counted).count();
+        shards.map(|shard| self.unexpired(database, shard)).sum::<usize>().saturating_sub(hidden)
+    }
+
+    /// Does the same for one shard, and counts the keys that are being removed.
+    fn unexpired(&self, database: Database, shard: usize) -> usize {
+        let keys = if self.all[shard].is_empty() { return 0 } else { &self.all[shard] };
         // During a merge, the index may still have a key that is gone.
-        let visible = |shard: usize| {
-            let invisible = self.indexes[shard].invisible(self.now)[database.index()];
-            database.entries(&self.all[shard], None).len().saturating_sub(invisible)
-        };
-        shards.filter(|shard| !self.all[*shard].is_empty()).map(visible).sum::<usize>().saturating_sub(hidden)
+        database.entries(keys, None).len().saturating_sub(self.indexes[shard].invisible(database, self.now))
     }
 
     /// Returns the number of a database's visible keys that have a deadline.
@@ -83,13 +86,26 @@ impl Keyspace {
         (found, next)
     }
 
-    /// Returns a random key of a database.
+    /// Returns a random key of a database. `O(log² n)`, however many expired ones wait for their purge.
     pub(crate) fn random(&self, database: Database) -> Option<&Blob> {
-        // A drawn key may have expired. Then another one is drawn.
-        let drawn = self.draws(|shard| database.entries(shard, None)).take(100);
-        // If nearly all keys have expired, the first one that has not is as good as any.
-        let visible = drawn.filter(|(key, entry)| self.shows(key, entry));
-        visible.chain(self.iter(database, self.sharding.all())).next().map(|(key, _)| key)
+        let mut drawn = self.draws(|shard| database.entries(shard, None));
+        if let Some((key, _)) = drawn.by_ref().take(4).find(|(key, entry)| self.shows(key, entry)) {
+            return Some(key);
+        }
+        // Only the keys that were written since are visible during a flush. The next one of these must do.
+        if let Some(Flush { written, .. }) = self.flushes.get(&database) {
+            let later = written.range::<Blob, _>(drawn.next()?.0..);
+            return later.chain(written).find(|key| self.has(key));
+        }
+        let counts: Vec<usize> = self.sharding.all().map(|shard| self.unexpired(database, shard)).collect();
+        let nth = |n| {
+            let (shard, n) = locate(counts.iter().copied(), n)?;
+            self.indexes[shard].nth_visible(&self.all[shard], database, self.now, n)
+        };
+        let total: usize = counts.iter().sum();
+        let first = fastrand::usize(..total.max(1));
+        // A few keys may be hidden for their removal.
+        (first..total).chain(0..first).filter_map(nth).find(|key| !self.is_hidden(key))
     }
 
     /// Draws from some entries of each shard, without an end unless there are none. All are equally likely.
@@ -100,15 +116,21 @@ impl Keyspace {
         let shards: SmallVec<[I; 1]> = self.all.iter().map(|shard| entries(shard)).collect();
         let total: usize = shards.iter().map(I::len).sum();
         std::iter::from_fn(move || {
-            let mut at = fastrand::usize(..total.max(1));
-            shards.iter().find_map(|entries| {
-                entries.clone().nth(at).or_else(|| {
-                    at -= entries.len();
-                    None
-                })
-            })
+            let (shard, at) = locate(shards.iter().map(I::len), fastrand::usize(..total.max(1)))?;
+            shards[shard].clone().nth(at)
         })
     }
+}
+
+/// Returns the shard that has the `n`th of all keys, and the number of that key there.
+fn locate(counts: impl Iterator<Item = usize>, mut n: usize) -> Option<(usize, usize)> {
+    for (shard, count) in counts.enumerate() {
+        if n < count {
+            return Some((shard, n));
+        }
+        n -= count;
+    }
+    None
 }
 
 /// Returns the number of keys that meet a condition. For many, it is extrapolated from a sample.

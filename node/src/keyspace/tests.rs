@@ -49,3 +49,22 @@ fn pages_have_every_key_once() {
             .all(|_| shards.random(Database::default()).is_some_and(|key| found.binary_search(key).is_ok()))
     );
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_random_key_is_uniform_among_many_that_have_expired() {
+    let (mut shards, database) = (shards(), Database::new(3).unwrap());
+    let now = shards.now;
+    for n in 0..4_000_u32 {
+        let deadline = [NEVER, now + 60_000].get(n as usize % 400).map_or(now + 1, |deadline| *deadline);
+        shards.set_string(&database.key(&n.to_be_bytes()), StringValue::new(&b"x"[..], deadline));
+        shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], now + 60_000));
+    }
+    shards.now += 1;
+    let (mut draws, visits) = (BTreeMap::<_, u32>::new(), rejoin::sim::visits());
+    (0..2_000).for_each(|_| *draws.entry(shards.random(database).unwrap()).or_default() += 1);
+    assert!(rejoin::sim::visits() - visits < 2_000 * 400);
+    assert_eq!(draws.len(), 20);
+    let is_fair = |(key, count): (&&Blob, &u32)| shards.has(key) && (45..170).contains(count);
+    assert!(draws.iter().all(is_fair), "{draws:?}");
+}

@@ -104,7 +104,6 @@ impl Draft {
 
     pub(super) fn tick(&mut self, uptime: u64) {
         self.db.limit_memory(self.db.memory.limit());
-        self.db.keys.advance_indexes();
         if uptime >= self.written[1].since + WATCH_WINDOW {
             self.written.swap(0, 1);
             self.written[1] = Written { after: self.head.number, since: uptime, keys: HashMap::new() };
