@@ -67,7 +67,7 @@ pub(crate) const PROTOCOL: &str = "rejoin-link";
 pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 12;
+const VERSION: u8 = 13;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.
@@ -487,8 +487,13 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> 
     if len > max_bytes {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let mut frame = vec![0; len];
-    reader.read_exact(&mut frame).await?;
+    // Unlike `read_exact`, this need not fill the buffer with zeros first.
+    let (mut frame, mut rest) = (Vec::with_capacity(len), reader.take(len as u64));
+    while frame.len() < len {
+        if rest.read_buf(&mut frame).await? == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(frame)
 }
 

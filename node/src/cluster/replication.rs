@@ -16,7 +16,7 @@ use super::membership::{Handshake, Refusal};
 use super::messages::Backlog;
 use super::relays::Relays;
 use super::swim::Liveness;
-use super::wire::{Frame, Question};
+use super::wire::{Frame, Question, tagged};
 use super::{Cluster, TICK};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
@@ -44,6 +44,8 @@ const PROGRESS_INTERVAL: u64 = 5_000;
 const MIN_SHOWN_COUNTERS: u64 = 1_000;
 /// The time between two reports of the version while the log of a cache is long, in milliseconds.
 const URGENT_REPORT_INTERVAL: u64 = 10;
+/// The logged bytes after which it is reported in any case. A short log reuses its memory, and causes no page faults.
+const MAX_UNREPORTED_BYTES: u64 = 512 << 10;
 /// The time for which a transfer can resume after a cut, in milliseconds.
 const RESUME_TIMEOUT: u64 = 30_000;
 
@@ -81,8 +83,8 @@ pub(super) struct Links {
     pub(super) is_surveyed: bool,
     /// The monotonic time of the next requests for clocks.
     ping_at: u64,
-    /// The version that was last reported early, and the monotonic time of that report.
-    reported: (Version, u64),
+    /// The version that was last reported early, with the monotonic time and the logged bytes of that report.
+    reported: (Version, u64, u64),
     /// The members without a connection, each with the version of this node when that began, and the monotonic time
     /// until which the log is kept in any case.
     absent: BTreeMap<NodeId, (Version, u64)>,
@@ -405,7 +407,7 @@ impl Cluster {
                 while outbox.has_room(connection)
                     && let Some(frame) = open.links[root].poll_frame(keys.replica_mut(root), self.uptime)
                 {
-                    outbox.push(connection, Frame::Link(root as u8, &frame).encode());
+                    outbox.push(connection, tagged(root as u8, frame));
                 }
                 if outbox.must_yield() {
                     (open.next, self.links.is_late) = ((root + 1) % open.links.len(), true);
@@ -423,13 +425,14 @@ impl Cluster {
     /// Drops the writes from the log that all members have, and lets the members do the same. A member that has
     /// missed more than the log holds needs a transfer anyway, so nothing is kept for it.
     fn shorten_logs(&mut self, keys: &mut Keyspace) {
-        let (Links { all, reported: (reported, reported_at), absent, .. }, replica) =
+        let (Links { all, reported: (reported, reported_at, reported_bytes), absent, .. }, replica) =
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
         let is_urgent = keys.log_displaces_keys();
         let interval = if is_urgent { URGENT_REPORT_INTERVAL } else { TICK.as_millis() as u64 };
+        let has_grown = replica.logged_bytes() >= *reported_bytes + MAX_UNREPORTED_BYTES;
         // A report that is delayed until the fsync would arrive late, and the peer would send events twice.
-        let is_due = is_alone || self.uptime >= *reported_at + interval && replica.is_stored();
+        let is_due = is_alone || (has_grown || self.uptime >= *reported_at + interval) && replica.is_stored();
         if !(keys.has_one_log() && (is_due || is_urgent)) {
             return;
         }
@@ -437,7 +440,9 @@ impl Cluster {
             reported.clone_from(replica.version());
             all.values_mut().for_each(|open| open.links[0].report_version());
         }
-        *reported_at = if is_due { self.uptime } else { *reported_at };
+        if is_due {
+            (*reported_at, *reported_bytes) = (self.uptime, replica.logged_bytes());
+        }
         let is_connected = |id: &NodeId| all.values().any(|open| open.peer.id == *id);
         absent.retain(|id, _| self.members.contains_key(id) && !is_connected(id));
         let mut needs_log = false;

@@ -1,4 +1,5 @@
-//! The frames between nodes. The first byte of a frame is its tag, or the number of a link.
+//! The frames between nodes. The last byte of a frame is its tag, or the number of a link. Putting it
+//! first would copy each frame of a link.
 
 use rejoin::{Codec, ReplicaId, Version, element};
 
@@ -109,37 +110,38 @@ element! {
     }
 }
 
+/// Returns the frame with a tag, or with the number of a link.
+pub(super) fn tagged(tag: u8, mut content: Vec<u8>) -> Vec<u8> {
+    content.reserve_exact(1);
+    content.push(tag);
+    content
+}
+
 impl<'a> Frame<'a> {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let tagged = |tag: u8, content: &[u8]| {
-            let mut frame = Vec::with_capacity(1 + content.len());
-            frame.push(tag);
-            rejoin::codec::append(&mut frame, content);
-            frame
-        };
         let fields = |question: &Question| (question.number, question.shard as u16, question.version.clone());
         match self {
-            Frame::Link(link, bytes) => tagged(*link, bytes),
-            Frame::Meshed(is_meshed) => tagged(MESHED, &is_meshed.encode()),
-            Frame::Probe(probe) => tagged(PROBE, &probe.encode()),
-            Frame::FirstReport(report) => tagged(FIRST_REPORT, &fields(report).encode()),
-            Frame::Steps(steps) => tagged(STEPS, &steps.encode()),
-            Frame::Ping(sent) => tagged(PING, &sent.encode()),
-            Frame::Pong(sent, time) => tagged(PONG, &(*sent, *time).encode()),
-            Frame::Round(question) => tagged(ROUND, &fields(question).encode()),
-            Frame::RoundAnswer(time, answer) => tagged(ROUND_ANSWER, &(*time, fields(answer)).encode()),
-            Frame::Swim(packet) => tagged(SWIM, packet),
-            Frame::Rights(request) => tagged(RIGHTS, &request.encode()),
-            Frame::Question(question) => tagged(QUESTION, &fields(question).encode()),
-            Frame::Answer(answer) => tagged(ANSWER, &fields(answer).encode()),
-            Frame::Subscribers(report) => tagged(SUBSCRIBERS, &report.encode()),
-            Frame::Published(part) => tagged(PUBLISHED, &part.encode()),
+            Frame::Link(link, bytes) => tagged(*link, bytes.to_vec()),
+            Frame::Meshed(is_meshed) => tagged(MESHED, is_meshed.encode()),
+            Frame::Probe(probe) => tagged(PROBE, probe.encode()),
+            Frame::FirstReport(report) => tagged(FIRST_REPORT, fields(report).encode()),
+            Frame::Steps(steps) => tagged(STEPS, steps.encode()),
+            Frame::Ping(sent) => tagged(PING, sent.encode()),
+            Frame::Pong(sent, time) => tagged(PONG, (*sent, *time).encode()),
+            Frame::Round(question) => tagged(ROUND, fields(question).encode()),
+            Frame::RoundAnswer(time, answer) => tagged(ROUND_ANSWER, (*time, fields(answer)).encode()),
+            Frame::Swim(packet) => tagged(SWIM, packet.to_vec()),
+            Frame::Rights(request) => tagged(RIGHTS, request.encode()),
+            Frame::Question(question) => tagged(QUESTION, fields(question).encode()),
+            Frame::Answer(answer) => tagged(ANSWER, fields(answer).encode()),
+            Frame::Subscribers(report) => tagged(SUBSCRIBERS, report.encode()),
+            Frame::Published(part) => tagged(PUBLISHED, part.encode()),
         }
     }
 
     /// Decodes a frame for a node with some shards. Returns `None` if it is malformed.
     pub(crate) fn decode(bytes: &'a [u8], shards: usize) -> Option<Self> {
-        let (&tag, content) = bytes.split_first()?;
+        let (&tag, content) = bytes.split_last()?;
         // The shard comes from another program, and is used as an index.
         let checked = |(number, shard, version): (u64, u16, Version)| {
             Some(Question { number, shard: shard.into(), version }).filter(|question| question.shard < shards)

@@ -191,6 +191,34 @@ fn a_peer_that_asks_and_does_not_read_takes_bounded_memory() {
     assert_eq!((open.urgent.len(), open.owed.len()), (MAX_URGENT_FRAMES, MAX_QUESTIONS));
 }
 
+#[test]
+fn a_node_reports_its_version_early_after_a_large_write() {
+    for (len, is_reported) in [(1 << 20, true), (1_000, false)] {
+        let ([mut a, _], _) = pair();
+        a.db.keys.set_string(b"page", StringValue::new(&vec![0; len][..], NEVER));
+        a.db.cluster.links.reported.1 = u64::MAX / 2;
+        a.iterate();
+        assert_eq!(a.db.cluster.links.reported.0 == *a.db.keys.replica(0).version(), is_reported);
+    }
+}
+
+#[test]
+fn a_transfer_ends_the_watch_of_an_absent_key() {
+    let ([mut a, mut b], old) = pair();
+    a.db.cluster.disconnect(old[0]);
+    b.db.cluster.disconnect(old[1]);
+    let watch = b.db.keys.changes_mut().watch_absent(&b"lock"[..].into());
+    a.db.keys.set_string(b"lock", StringValue::new(&b"a"[..], NEVER));
+    a.db.keys.delete(b"lock");
+    // These push both writes out of the log.
+    (0..100).for_each(|n| a.db.keys.set_string(&[n], StringValue::new(&b"a"[..], NEVER)));
+    a.iterate();
+    let mut sides = [a, b];
+    let ends = ends(&mut sides);
+    exchange(&mut sides, &ends);
+    assert!(sides[1].db.keys.len() == 100 && watch.end().is_some());
+}
+
 fn publish(side: &mut Side, text: &[u8]) {
     side.db.publish(Message { channel: b"news"[..].into(), text: text.into(), is_shard: false });
 }
@@ -515,7 +543,7 @@ fn an_older_copy_waits_for_the_events_in_the_second_replies() {
             increment(&mut sides[0], b"n");
         }
         for frame in sides[from].take_frames(ends[from]) {
-            if from == 0 && frame[0] == shard {
+            if from == 0 && frame.last() == Some(&shard) {
                 held.push(frame)
             } else {
                 sides[1 - from].handle(ends[1 - from], &frame)

@@ -23,7 +23,7 @@ fn a_cache_shortens_a_long_log_between_ticks() {
         sides[0].db.keys.set_policy(policy);
         sides[0].db.keys.set_string(b"page", StringValue::new(&vec![0; 11 << 20][..], NEVER));
         // No report is due for a long time.
-        sides[0].db.cluster.links.reported.1 = u64::MAX / 2;
+        sides[0].db.cluster.links.reported = (Version::new(), u64::MAX / 2, u64::MAX / 2);
         (0..3).for_each(|_| exchange(&mut sides, &ends));
         assert!(sides[1].db.keys.has(b"page"));
         assert_eq!(sides[0].db.keys.log_bytes().0 == 0, is_shortened);
