@@ -147,7 +147,7 @@ struct EventLoop {
     later: Vec<Answer>,
     /// The origin of the monotonic clock.
     begun: Instant,
-    /// The time at which the last message was handled.
+    /// The time at which the last message was handled, or at which none was left.
     message_at: Instant,
     /// The time of the next tick, and the earliest one for settling a shard.
     tick_at: Instant,
@@ -206,12 +206,15 @@ impl EventLoop {
 
     /// Waits for events, and then sets the time of their requests.
     fn wait(&mut self, events: &mut Events, timeout: Option<Duration>) -> io::Result<()> {
+        let since = (!self.inbox.is_empty()).then_some(self.message_at);
         match self.poll.poll(events, timeout) {
             // A signal may interrupt the wait. Then this iteration finds nothing to do.
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
             _ => {}
         }
         let now = Instant::now();
+        // Messages have to make up only for the time in which they have waited.
+        self.message_at = since.unwrap_or(now);
         self.db.set_time(self.uptime_at(now), clock());
         self.notice_pause(now);
         Ok(())

@@ -32,8 +32,8 @@ pub(super) const MAX_LOGS: usize = 16;
 /// The maximum number of bytes of a replica's name in the names of files, which have 255 at most.
 const MAX_NAME_BYTES: usize = 200;
 
-/// The number of bytes after which a step of a recovery ends: about ten milliseconds of work with small values.
-const MAX_STEP_BYTES: u64 = 192 << 10;
+/// The number of bytes after which a step of a recovery ends: a few milliseconds of work with small values.
+const MAX_STEP_BYTES: u64 = 64 << 10;
 
 impl Folder {
     /// Opens a folder on a disk.
@@ -226,7 +226,7 @@ impl Folder {
         })
     }
 
-    /// Reads about 200 KiB: the next [slices](Replica::use_slices) of the snapshot, or the next records after it. The
+    /// Reads about 64 KiB: the next [slices](Replica::use_slices) of the snapshot, or the next records after it. The
     /// last step yields the replica.
     ///
     /// # Errors
