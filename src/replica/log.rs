@@ -1,6 +1,6 @@
 //! The log of a replica: its latest deltas, encoded once for all links.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::PortableDelta;
 use super::budget::{LogBudget, Share};
 use crate::causality::{Dot, Version};
-use crate::codec::name_table::{NameTable, Numbers};
+use crate::codec::name_table::{Directory, NameTable, Numbers};
 use crate::codec::{Columns, Input, Kind, Limits, Output};
 use crate::kernel::{Change, Delta};
 
@@ -102,6 +102,18 @@ impl Entry {
     pub(crate) fn event(&self) -> Option<Dot> {
         if self.is_event { self.events.only() } else { None }
     }
+
+    /// Decodes the delta.
+    fn read<D: PortableDelta>(&self, directory: &mut Directory) -> D {
+        // The delta was in memory before, and it may have arrived in more bytes than it has here.
+        let limits = Limits { memory: u64::MAX, ..Limits::default() };
+        let mut input = Input::within(&self.bytes, &limits, directory);
+        let delta = match self.event() {
+            Some(dot) => D::read_event(dot, &mut input),
+            None => D::read_part(&mut input),
+        };
+        delta.expect("a delta that was written here can be read")
+    }
 }
 
 /// The bounds of the log of a [`Replica`](super::Replica). Peers that lack older deltas reconcile
@@ -186,34 +198,59 @@ impl<D: PortableDelta> Log<D> {
 
     /// Decodes a delta.
     pub(crate) fn read(&self, entry: &Entry) -> D {
-        let (mut directory, mut limits) = (self.name_table.directory(&entry.names), Limits::default());
-        // The delta was in memory before, and it may have arrived in more bytes than it has here.
-        limits.memory = u64::MAX;
-        let mut input = Input::within(&entry.bytes, &limits, &mut directory);
-        let delta = match entry.event() {
-            Some(dot) => D::read_event(dot, &mut input),
-            None => D::read_part(&mut input),
-        };
-        delta.expect("a delta that was written here can be read")
+        entry.read(&mut self.name_table.directory(&entry.names))
     }
 
     /// Returns the events that a peer at version `seen` lacks, as one delta.
     pub(crate) fn since(&self, seen: &Version) -> D {
+        let mut new_events = D::default();
+        for entry in self.tail(seen).filter(|entry| !seen.covers(&entry.events)) {
+            new_events.join(unseen(self.read(entry), seen));
+        }
+        self.coalesced.iter().for_each(|delta| _ = new_events.join(delta.without(seen)));
+        new_events
+    }
+
+    /// Returns the same as several deltas, which are decoded from a copy of their entries.
+    pub(crate) fn deltas_since(&self, seen: &Version, max_events: u64) -> impl Iterator<Item = D> + use<D> {
+        let (mut entries, mut names, mut last_names) = (Vec::new(), BTreeSet::new(), &[][..]);
+        for entry in self.tail(seen).filter(|entry| !seen.covers(&entry.events)) {
+            // Most entries use the same names as the one before.
+            if core::mem::replace(&mut last_names, &entry.names) != &entry.names[..] {
+                names.extend(entry.names.iter().copied());
+            }
+            let (events, bytes) = (entry.events.clone(), SmallVec::from_slice(&entry.bytes));
+            entries.push(Entry { events, bytes, names: Numbers::new(), ..*entry });
+        }
+        let mut directory = self.name_table.directory(&Vec::from_iter(names));
+        let coalesced = self.coalesced.as_ref().map(|delta| delta.without(seen));
+        let (mut entries, seen) = (entries.into_iter().peekable(), seen.clone());
+        let logged = core::iter::from_fn(move || {
+            let (mut delta, mut events) = (D::default(), 0_u64);
+            while let Some(entry) = entries.next_if(|next| next.is_combined || events < max_events.max(1)) {
+                delta.join(unseen(entry.read(&mut directory), &seen));
+                events = events.saturating_add(entry.count());
+            }
+            (events > 0).then_some(delta)
+        });
+        logged.chain(coalesced.filter(|delta| !delta.events().is_empty()))
+    }
+
+    /// Returns the entries from the first one on that a peer at version `seen` lacks.
+    fn tail(&self, seen: &Version) -> impl Iterator<Item = &Entry> + use<'_, D> {
         // Most peers lack only the end of the log, so the search for the first entry starts there.
         let (mut missing, mut first) = (self.events.difference(seen), self.entries.len());
         while !missing.is_empty() && first > 0 {
             first -= 1;
             missing.subtract(&self.entries[first].events);
         }
-        let mut new_events = D::default();
-        for entry in self.entries.range(first..).filter(|entry| !seen.covers(&entry.events)) {
-            let delta = self.read(entry);
-            // Few peers have a part of a delta, so only then is it taken apart.
-            new_events.join(if seen.intersects(&entry.events) { delta.without(seen) } else { delta });
-        }
-        self.coalesced.iter().for_each(|delta| _ = new_events.join(delta.without(seen)));
-        new_events
+        self.entries.range(first..)
     }
+}
+
+/// Returns the part of a delta that a peer lacks. Few peers have a part of one, so only then is it taken apart.
+fn unseen<D: PortableDelta>(delta: D, seen: &Version) -> D {
+    if seen.intersects(delta.events()) { delta.without(seen) } else { delta }
 }
 
 impl<S: Columns> Log<Delta<S>> {

@@ -57,6 +57,33 @@ impl<D: Replicated> Replica<D> {
         self.reaches(seen).then(|| self.log.since(seen))
     }
 
+    /// Returns the same events in the order of the log, as deltas of about `max_events` events. Transactions and
+    /// [combined](Self::combine_since) deltas are not split.
+    ///
+    /// The call only copies their bytes. The iterator decodes them, and does not borrow the replica, so that can
+    /// be left to another thread.
+    ///
+    /// ```
+    /// use rejoin::replica::LogBounds;
+    /// use rejoin::{OrSet, Replica, Version};
+    ///
+    /// let mut shop = Replica::<OrSet<u32>>::new();
+    /// shop.keep_log(LogBounds::default());
+    /// (0..30).for_each(|book| _ = shop.edit(|books| books.insert(book)));
+    /// // The last 25 edits must arrive together.
+    /// shop.combine_since(5);
+    ///
+    /// let deltas = shop.deltas_since(&Version::new(), 4).expect("the log reaches back so far");
+    /// assert!(deltas.map(|delta| delta.events().dot_count()).eq([4, 26]));
+    /// ```
+    pub fn deltas_since(
+        &self,
+        seen: &Version,
+        max_events: u64,
+    ) -> Option<impl Iterator<Item = DeltaOf<D>> + use<D>> {
+        self.reaches(seen).then(|| self.log.deltas_since(seen, max_events))
+    }
+
     /// Returns true if the log has every event that a replica at version `seen` lacks.
     /// `O(replicas)`.
     pub fn reaches(&self, seen: &Version) -> bool {

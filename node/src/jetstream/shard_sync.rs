@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
 use rejoin::codec::{Codec, Columns, Limits};
-use rejoin::{Causal, Delta, Replica, Version};
+use rejoin::{Causal, Delta, Lattice, Replica, Version};
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::fragments::{Reassembly, split};
@@ -41,6 +41,11 @@ const MESSAGE: u64 = 1 << 10;
 const MAX_BATCH_MESSAGES: usize = 128;
 /// The size at which a batch of deltas is applied, in bytes.
 const MAX_BATCH_BYTES: usize = 128 << 10;
+/// The number of events from which on a delta takes no further transaction. A follower applies it in one step.
+const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 2_000 };
+/// A delta takes as many events again for each such time that the one before has needed. Distant servers would otherwise
+/// fall behind the writers.
+const DELTA_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
@@ -68,7 +73,7 @@ pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
         let read = local.stored(move |replica| Snapshot {
             bytes: replica.state().encode(),
             version: replica.version().clone(),
-            delta: replica.since(&held),
+            deltas: deltas_since(replica, &held),
         });
         read.await
     }
@@ -83,7 +88,14 @@ pub(crate) struct Snapshot<D: Content> {
     pub(super) bytes: Vec<u8>,
     pub(super) version: Version,
     /// Its events that the stream lacks, if the log has them.
-    pub(super) delta: Option<Delta<D>>,
+    pub(super) deltas: Option<Deltas<D>>,
+}
+
+/// Deltas that are decoded as they are published, and so outside of the event loop.
+type Deltas<D> = Box<dyn Iterator<Item = Delta<D>> + Send>;
+
+pub(super) fn deltas_since<D: Content>(replica: &Replica<D>, held: &Version) -> Option<Deltas<D>> {
+    Some(Box::new(replica.deltas_since(held, MAX_DELTA_EVENTS)?))
 }
 
 /// Joins a snapshot in one step. Decoding takes some milliseconds, so it is not left to the event loop.
@@ -574,19 +586,29 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         L::Data::join(self.local, bytes, &pointer.version).await
     }
 
-    /// Publishes all events that the stream lacks as one delta (rule 1), also those of other nodes
+    /// Publishes all events that the stream lacks (rule 1), also those of other nodes
     /// (rule 2). Returns false if that takes a snapshot: they are much of the shard, or not in the log.
     async fn publish(&mut self) -> Result<bool> {
         let held = self.held.clone();
-        let delta = self.local.stored(move |replica| replica.since(&held)).await?;
-        self.append(delta).await
+        let deltas = self.local.stored(move |replica| deltas_since(replica, &held)).await?;
+        self.append_all(deltas).await
     }
 
-    async fn append(&mut self, delta: Option<Delta<L::Data>>) -> Result<bool> {
-        let Some(delta) = delta else { return Ok(false) };
-        if delta.events().is_empty() {
-            return Ok(true);
+    async fn append_all(&mut self, deltas: Option<Deltas<L::Data>>) -> Result<bool> {
+        let Some(mut deltas) = deltas else { return Ok(false) };
+        let mut more = 0;
+        while let Some(mut delta) = deltas.next() {
+            deltas.by_ref().take(more).for_each(|next| _ = delta.join(next));
+            let begun = Instant::now();
+            if !self.append(delta).await? {
+                return Ok(false);
+            }
+            more = begun.elapsed().div_duration_f64(DELTA_INTERVAL) as usize;
         }
+        Ok(true)
+    }
+
+    async fn append(&mut self, delta: Delta<L::Data>) -> Result<bool> {
         let payload = delta.encode();
         let is_large = payload.len() > MAX_MESSAGE_BYTES;
         if is_large && self.pointer.as_ref().is_none_or(|pointer| pointer.size < 2 * payload.len() as u64) {
@@ -613,10 +635,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Writes a snapshot. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let Snapshot { bytes: state, version, delta } =
+        let Snapshot { bytes: state, version, deltas } =
             L::Data::snapshot(self.local, self.held.clone()).await?;
         // With a single event that no delta has, all followers would have to read the snapshot.
-        self.append(delta).await?;
+        self.append_all(deltas).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
         let (inline, parts) = state.split_at(if state.len() <= MAX_INLINE_BYTES { state.len() } else { 0 });
         for (number, part) in (0..).zip(parts.chunks(MAX_MESSAGE_BYTES)) {

@@ -7,7 +7,7 @@ use rejoin::codec::Codec;
 use rejoin::{Causal, Replica, Version};
 use tokio::time::sleep;
 
-use super::shard_sync::{Content, Local, Snapshot, join_at_once};
+use super::shard_sync::{Content, Local, Snapshot, deltas_since, join_at_once};
 use super::stream::{Result, StreamError};
 use crate::keyspace::entry::{Blob, Keys};
 
@@ -22,10 +22,10 @@ impl Content for Keys {
     }
 
     async fn snapshot(local: &impl Local<Data = Keys>, held: Version) -> Result<Snapshot<Keys>> {
-        let (mut snapshot, version, delta) = loop {
+        let (mut snapshot, version, deltas) = loop {
             let held = held.clone();
             let begin = move |replica: &mut Replica<Keys>| {
-                Some((replica.snapshot()?, replica.version().clone(), replica.since(&held)))
+                Some((replica.snapshot()?, replica.version().clone(), deltas_since(replica, &held)))
             };
             match local.stored(begin).await? {
                 Some(running) => break running,
@@ -38,7 +38,7 @@ impl Content for Keys {
             (slice, snapshot) = local.merge(|replica| (replica.next_slice(&mut snapshot), snapshot)).await?;
             slices.push(Blob::from(slice.ok_or(StreamError::Interrupted)?));
         }
-        Ok(Snapshot { bytes: slices.encode(), version, delta })
+        Ok(Snapshot { bytes: slices.encode(), version, deltas })
     }
 
     async fn join(local: &impl Local<Data = Keys>, bytes: Vec<u8>, version: &Version) -> Result<bool> {
