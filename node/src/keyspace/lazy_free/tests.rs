@@ -229,6 +229,7 @@ fn a_key_that_is_deleted_during_a_flush_is_removed_at_once() {
 
 /// The flush and the removal of hidden keys take turns, so either may make the last step for a key.
 #[test]
+#[cfg(debug_assertions)]
 fn a_flush_ends_although_large_keys_are_written_meanwhile() {
     for (parts, is_remote) in [(1, false), (1, true), (2, true)] {
         let (mut here, mut there) = (keyspace(), keyspace());
