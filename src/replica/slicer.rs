@@ -52,6 +52,8 @@ pub(crate) struct Captured {
     pub(crate) keys: u64,
     /// True if more saved facts wait than the next slices can take along.
     pub(crate) is_behind: bool,
+    /// The cost after which it was cut.
+    pub(crate) budget: usize,
 }
 
 /// The part of [`Slices`] that code for any data calls.
@@ -347,6 +349,6 @@ where
         if slice.is_last() {
             self.captures.remove(at);
         }
-        Some(Captured { slice, omitted, keys, is_behind })
+        Some(Captured { slice, omitted, keys, is_behind, budget: self.budget })
     }
 }

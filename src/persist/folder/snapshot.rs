@@ -35,9 +35,10 @@ const SYNC_BYTES: u64 = 4 << 20;
 /// The number of bytes that a slice without facts counts for. Passing over newer facts takes time too.
 const EMPTY_SLICE_BYTES: u64 = 256 << 10;
 
-/// The bytes and the slices after which a call ends. A packed slice has few bytes, and takes as long as any other.
+/// The bytes after which a call ends, and the same for the budgets of its slices. A packed slice has few bytes, and takes
+/// as long as any other.
 const MAX_STEP_BYTES: u64 = 512 << 10;
-const MAX_STEP_SLICES: u32 = 2;
+const MAX_STEP_BUDGET: usize = 256 << 10;
 /// It goes on until it has written this part of the bytes that the snapshot is behind the log. A huge record is made up
 /// for in many calls, and many of them still cannot outrun the snapshot.
 const STEPS_TO_CATCH_UP: u64 = 64;
@@ -284,7 +285,7 @@ impl Folder {
         is_whole: bool,
     ) -> io::Result<bool> {
         let (mut done, Replica { slicer, writer, .. }) = (0, replica);
-        let (min_bytes, mut slices) = (self.owed / STEPS_TO_CATCH_UP, 0);
+        let (min_bytes, mut spent) = (self.owed / STEPS_TO_CATCH_UP, 0);
         while let Some(captured) =
             slicer.as_mut().and_then(|slicer| slicer.next_slice(writer.state(), &saving.claim))
         {
@@ -303,8 +304,8 @@ impl Folder {
             if captured.slice.is_last() {
                 return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
             }
-            slices += 1;
-            let is_long = done >= min_bytes && (done >= MAX_STEP_BYTES || slices >= MAX_STEP_SLICES);
+            spent = captured.budget.saturating_add(spent);
+            let is_long = done >= min_bytes && (done >= MAX_STEP_BYTES || spent >= MAX_STEP_BUDGET);
             // The first slice has no facts. A small state is written with the second.
             if !is_whole && at > frames::EMPTY && (is_long || self.owed == 0 && !captured.is_behind) {
                 break;

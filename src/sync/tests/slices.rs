@@ -480,6 +480,20 @@ fn a_snapshot_takes_short_steps_after_a_huge_record_and_large_values_are_transfe
 }
 
 #[test]
+fn a_snapshot_takes_short_steps_although_its_slices_pack_into_few_bytes() {
+    let mut folder = Folder::open_simulated(&SimulatedDisk::default()).unwrap();
+    folder.set_min_log_bytes(1);
+    let mut replica = folder.recover::<Keys>("keys").unwrap();
+    replica.use_slices(128 << 10);
+    while !folder.is_saving() {
+        assert!(replica.version().dot_count() < 100_000, "each snapshot has taken one step");
+        replica.edit(|all| (0..20_000).for_each(|key| all.entry(key).text.set(String::new())));
+        folder.append("keys", &mut replica).unwrap();
+        folder.sync().unwrap();
+    }
+}
+
+#[test]
 fn the_snapshots_of_many_busy_replicas_keep_pace_with_the_log() {
     let mut folder = Folder::open_simulated(&SimulatedDisk::default()).unwrap();
     folder.set_min_log_bytes(1);
