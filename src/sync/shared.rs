@@ -63,7 +63,7 @@ pub(super) struct Revision {
 
 impl<D: Replicated> Replica<D> {
     /// Returns a message of about `max_bytes` bytes with the deltas from an entry of the log on.
-    pub(super) fn next_batch(&mut self, first: u64, max_bytes: usize) -> &Batch {
+    pub(super) fn next_batch(&mut self, first: u64, max_bytes: usize) -> &mut Batch {
         self.shared.batch.get_or_build(&mut self.log, first, max_bytes)
     }
 

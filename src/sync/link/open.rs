@@ -385,7 +385,7 @@ impl<T: Replicated> Open<T> {
         replica: &'a mut Replica<T>,
         names: &Names,
         config: &Config,
-    ) -> Option<&'a Batch> {
+    ) -> Option<&'a mut Batch> {
         self.push.next_batch(replica, &mut self.known, names, config)
     }
 

@@ -78,7 +78,7 @@ impl<T: Replicated> Link<T> {
         self.idle_until = self.idle_until.min(now.saturating_add(self.state.config.retry));
         let mut frame = self.stream.poll_whole(&batch.bytes, now, &self.state.config);
         if frame.is_none() {
-            let message = batch.bytes.clone();
+            let message = batch.take_bytes();
             self.send(replica, message, 0, now);
             frame = self.stream.poll_begun(now, &self.state.config);
             if !self.stream.has_begun_all() {

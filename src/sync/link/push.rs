@@ -155,7 +155,7 @@ impl Push {
         known: &mut Known,
         names: &Names,
         config: &Config,
-    ) -> Option<&'a Batch> {
+    ) -> Option<&'a mut Batch> {
         // A shared message reaches to the end of the log.
         if replica.log.sendable_end_holding(self.held) < replica.log.sendable_end() {
             return None;

@@ -45,7 +45,7 @@ impl Batch {
         log: &mut Log<D>,
         first: u64,
         max_bytes: usize,
-    ) -> &Batch {
+    ) -> &mut Batch {
         // The last message still serves if nothing was appended since that fits into it.
         let is_all = self.end >= log.sendable_end()
             || log.get(self.end).is_none_or(|next| !next.fits(self.bytes.len(), max_bytes));
@@ -69,6 +69,16 @@ impl Batch {
             self.add(entry, name_table);
             self.end += 1;
         }
+    }
+
+    /// Returns the bytes. Long ones are moved out and built again for the next link, so they do not stay
+    /// in memory after they were sent.
+    pub(crate) fn take_bytes(&mut self) -> Vec<u8> {
+        if self.bytes.len() <= self.max_bytes.saturating_mul(2) {
+            return self.bytes.clone();
+        }
+        self.max_bytes = 0;
+        core::mem::take(&mut self.bytes)
     }
 
     /// Adds a delta.
@@ -136,5 +146,14 @@ mod tests {
         assert_eq!(get(&mut log, 0, 1_000).0, 7);
         assert_eq!(get(&mut log, 5, 1_000).0, 2);
         assert_eq!(get(&mut log, 0, 1_000).1, 7);
+    }
+
+    #[test]
+    fn a_long_message_is_not_kept_and_the_next_link_gets_the_same() {
+        let (mut log, mut batch) = (Log::default(), Batch::default());
+        add(&mut log, &mut Counts::with_id(ReplicaId::from_u128(1)));
+        let first = batch.get_or_build(&mut log, 0, 1).take_bytes();
+        assert!(!first.is_empty() && batch.bytes.capacity() == 0);
+        assert_eq!(batch.get_or_build(&mut log, 0, 1).take_bytes(), first);
     }
 }
