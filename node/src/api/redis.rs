@@ -335,7 +335,7 @@ impl Connections {
         while count < max_bytes && client.has_input {
             let len = self.buffer.len().min(max_bytes - count);
             let (n, next) = client.stream.read(&mut self.buffer[..len]);
-            client.reader.input.extend_from_slice(&self.buffer[..n]);
+            client.reader.extend(&self.buffer[..n], max_bytes);
             count += n;
             client.session.is_current &= n == 0;
             self.clients.statistics.input_bytes += n as u64;

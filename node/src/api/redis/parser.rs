@@ -19,6 +19,8 @@ const MAX_PARTS: i64 = 1 << 22;
 /// The limit for clients that have not sent the password. It is that of Redis.
 const MAX_PARTS_UNAUTHENTICATED: i64 = 10;
 const MAX_LINE_BYTES: usize = 1 << 16;
+/// The capacity of the input, as a multiple of the bytes that have arrived.
+const MAX_GROWTH: usize = 4;
 
 /// The input of a client. Each byte is read once, even if the input arrives byte by byte.
 #[derive(Default)]
@@ -65,6 +67,18 @@ pub(super) enum ProtocolError {
 pub(super) type Parts<'a> = SmallVec<[&'a [u8]; 8]>;
 
 impl Reader {
+    /// Appends input. The buffer for a long part grows in few steps to the announced length, with room for `ahead`
+    /// further bytes. Doubling would leave as much memory behind, and might take twice the length.
+    pub(super) fn extend(&mut self, bytes: &[u8], ahead: usize) {
+        let needed = self.input.len() + bytes.len();
+        if let Some(len) = self.len.filter(|len| *len > ahead && needed > self.input.capacity()) {
+            // Earlier parts count twice, or each of many would move all others. A client may never send this one.
+            let capacity = (2 * self.at + len + ahead).min(MAX_GROWTH.saturating_mul(needed));
+            self.input.reserve_exact(capacity.saturating_sub(self.input.len()));
+        }
+        self.input.extend_from_slice(bytes);
+    }
+
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
     pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, ProtocolError> {
         let (max_bytes, max_parts) = if is_unauthenticated {
@@ -284,6 +298,31 @@ mod tests {
                 Err(error) => return (found, Some(error.to_string())),
             }
         }
+    }
+
+    #[test]
+    fn many_long_parts_move_the_buffer_few_times() {
+        let (mut reader, mut capacities) = (Reader::default(), std::collections::BTreeSet::new());
+        let input = ["*1000\r\n".into(), format!("$500\r\n{:500}\r\n", "").repeat(1_000)].concat();
+        for piece in input.as_bytes().chunks(100) {
+            reader.extend(piece, 100);
+            reader.request(false).unwrap();
+            capacities.insert(reader.input.capacity());
+        }
+        assert!(capacities.len() < 20, "{capacities:?}");
+    }
+
+    #[test]
+    fn the_buffer_for_a_long_part_follows_its_bytes_up_to_its_length() {
+        let (mut reader, piece) = (Reader::default(), [b'x'; 1_000]);
+        reader.extend(b"*1\r\n$1100000\r\n", piece.len());
+        for _ in 0..1_100 {
+            assert!(reader.request(false).unwrap().is_none());
+            reader.extend(&piece, piece.len());
+            assert!(reader.input.capacity() <= (MAX_GROWTH * reader.input.len()).min(1_102_000));
+        }
+        reader.extend(b"\r\n", piece.len());
+        assert_eq!(reader.request(false).unwrap().unwrap()[0].len(), 1_100_000);
     }
 
     #[test]
