@@ -69,6 +69,7 @@ use crate::keyspace::slices::Merging;
 use crate::keyspace::trim::Trim;
 use crate::system::clock;
 
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Keyspace {
     sharding: Sharding,
     all: Vec<Replica<Keys>>,
@@ -122,6 +123,8 @@ pub(crate) struct Keyspace {
     events: Events,
     stats: Stats,
     last_lookup: Cell<Option<bool>>,
+    /// True if the last write to a HyperLogLog has changed it.
+    has_raised: bool,
     packing: Packing,
     changes: Changes,
     changed_objects: ChangedObjects,
@@ -193,6 +196,7 @@ impl Keyspace {
             events: Events::default(),
             stats: Stats::default(),
             last_lookup: Cell::default(),
+            has_raised: false,
             packing: Packing::default(),
             changes: Changes::default(),
             changed_objects: ChangedObjects::ALL,

@@ -87,7 +87,7 @@ record! {
     /// The parts that few entries have. A further one costs the other entries neither memory nor time.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Rare {
-        pub(crate) registers: Boxed<Registers>,
+        pub(crate) registers: Registers,
         /// The nodes of the store, in one entry of the cluster's replica.
         pub(crate) members: Boxed<DotMap<(), Members>>,
         pub(crate) stream: Boxed<Stream>,
@@ -187,7 +187,7 @@ impl StringValue {
     /// Returns the text of a new HyperLogLog, with its first registers in order. No client has set it, so it
     /// loses against each concurrent text, and cancels no concurrent expiry.
     pub(crate) fn implicit(registers: &[Register]) -> Self {
-        StringValue { bytes: hyperloglog::list(registers.iter().copied()).into(), terms: IMPLICIT }
+        StringValue { bytes: hyperloglog::list(registers.iter().copied())[..].into(), terms: IMPLICIT }
     }
 
     fn is_implicit(&self) -> bool {
@@ -360,7 +360,7 @@ impl<'a> View<'a> {
     pub(crate) fn is_small_collection(self) -> bool {
         let is_small = |rare: &Rare| {
             let has_others = !(rare.stream.is_empty() && rare.object.is_empty() && rare.members.is_empty());
-            !has_others && rare.registers.get().is_some_and(Registers::is_small)
+            !has_others && !rare.registers.is_empty() && rare.registers.is_small()
         };
         self.more.is_some_and(|more| more.large.is_empty())
             && self.rare().is_none_or(is_small)
@@ -380,7 +380,7 @@ impl<'a> View<'a> {
     }
 
     pub(crate) fn registers(self) -> Option<&'a Registers> {
-        self.rare()?.registers.get().filter(|registers| !registers.is_empty())
+        self.rare().map(|rare| &rare.registers).filter(|registers| !registers.is_empty())
     }
 
     /// Returns true if registers were raised, also by the write that has created the text.
@@ -643,9 +643,7 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
 /// Raises some [`registers`] of the text. They are in order.
 pub(crate) fn raise_registers(entry: &mut Handle<'_, Entry>, new: &[Register]) {
     if let Some(&(time, _)) = entry.text.get().and_then(winner).filter(|_| !new.is_empty()) {
-        entry.more.edit(|more| {
-            more.rare.edit(|rare| rare.registers.edit(|registers| Registers::raise(registers, time, new)))
-        });
+        entry.more.edit(|more| more.rare.edit(|rare| Registers::raise(&mut rare.registers, time, new)));
     }
 }
 

@@ -10,6 +10,8 @@
 
 use std::borrow::Cow;
 
+use smallvec::SmallVec;
+
 use crate::error::Error;
 use crate::keyspace::murmur::murmur;
 
@@ -53,7 +55,7 @@ impl<'a> Run<'a> {
         let (header, runs) = text.split_at_checked(HEADER_BYTES).ok_or(Error::NotHyperLogLog)?;
         match (header.strip_prefix(b"HYLL"), text.len()) {
             (Some([1, ..]), _) => {
-                Ok(Run::Listed(list(read_sparse(runs).ok_or(Error::DamagedHyperLogLog)?).into()))
+                Ok(Run::Listed(list(read_sparse(runs).ok_or(Error::DamagedHyperLogLog)?).into_vec().into()))
             }
             (Some([0, ..]), DENSE_BYTES) => Ok(match text {
                 Cow::Borrowed(text) => Run::Packed(0, text[HEADER_BYTES..].into()),
@@ -118,9 +120,8 @@ pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> 
     (first..).zip(values.iter().copied()).filter(|(_, value)| *value > 0)
 }
 
-pub(super) fn list(registers: impl IntoIterator<Item = Register>) -> Vec<u8> {
-    let entries = registers.into_iter().map(|(index, value)| [(index >> 8) as u8, index as u8, value]);
-    entries.collect::<Vec<_>>().into_flattened()
+pub(super) fn list(registers: impl IntoIterator<Item = Register>) -> SmallVec<[u8; 64]> {
+    registers.into_iter().flat_map(|(index, value)| [(index >> 8) as u8, index as u8, value]).collect()
 }
 
 /// Returns the registers in a [`list`].

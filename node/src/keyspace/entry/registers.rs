@@ -12,12 +12,13 @@
 //! is there. Otherwise a concurrent write would bring back some elements of a deleted key.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use rejoin::Edit;
 use rejoin::causality::Ticks;
-use rejoin::kernel::{DotMap, Dots, Newtype};
+use rejoin::kernel::{Boxed, DotMap, Dots, Newtype};
 use rejoin::observe::{Comparison, Diff, Observe};
+use rejoin::{Edit, record};
 use smallvec::SmallVec;
 
 use super::hyperloglog::{
@@ -28,13 +29,22 @@ use super::{Blob, View};
 use crate::error::Error;
 
 const BLOCK_REGISTERS: u16 = 512;
+const BLOCKS: u8 = 32;
 /// The length of a packed block. Lists are shorter.
 const PACKED_BYTES: usize = BLOCK_REGISTERS as usize / 4 * 3;
-/// The index of the part for the first registers.
-const FIRST: u8 = 32;
 
-/// The parts, by the time of their text, and their index.
-type Parts = DotMap<(Ticks, u8), Dots<Blob>>;
+record! {
+    /// The parts, each with the time of its text.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct Parts {
+        /// It is behind no further pointer: with many small values, each one is a cache miss.
+        first: Dots<(Ticks, Blob)>,
+        blocks: Boxed<DotMap<(Ticks, u8), Dots<Blob>>>,
+    }
+}
+
+/// Some registers. Most writes have few, and need no allocation.
+pub(crate) type RegisterList = SmallVec<[Register; 16]>;
 
 /// The times of concurrent texts. Each node that creates a key writes one.
 type Times = SmallVec<[Ticks; 2]>;
@@ -43,19 +53,27 @@ type Times = SmallVec<[Ticks; 2]>;
 pub(crate) struct Registers {
     parts: Parts,
     /// The last count, with the texts of that time. Any change of the parts drops it.
-    count: Mutex<Option<(Times, i64)>>,
+    count: Mutex<Option<Box<(Times, i64)>>>,
 }
 
 impl Registers {
     /// Raises some registers, which are in order, of the text with a time.
     pub(crate) fn raise(registers: &mut Edit<'_, Registers>, time: Ticks, new: &[Register]) {
-        let first = || registers.versions(time, FIRST);
-        let size = first().map(|part| part.len()).sum::<usize>() + 3 * new.len();
-        if size < PACKED_BYTES {
-            let mut all = Vec::with_capacity(size / 3);
-            first().for_each(|part| all.extend(entries(part)));
-            all.extend(new);
-            return registers.inner().entry((time, FIRST)).write(list(highest(all)).into());
+        if registers.first(time).map(|list| list.len()).sum::<usize>() + 3 * new.len() < PACKED_BYTES {
+            let own = (time, registers.merged_first(time, new));
+            // The write replaces the lists of other texts too, so it repeats them.
+            let times: BTreeSet<Ticks> = registers
+                .parts
+                .first
+                .values()
+                .map(|(other, _)| *other)
+                .filter(|other| *other != time)
+                .collect();
+            let others: Vec<_> =
+                times.into_iter().map(|time| (time, registers.merged_first(time, &[]))).collect();
+            let first = &mut registers.inner().first;
+            first.write(own);
+            return others.into_iter().for_each(|other| first.add(other));
         }
         for new in new.chunk_by(|a, b| block_of(a.0) == block_of(b.0)) {
             let block = block_of(new[0].0);
@@ -71,25 +89,43 @@ impl Registers {
                 versions.iter().for_each(|part| run(block, part).raise(&mut values, start));
                 raise(&mut values, start, new.iter().copied());
                 let is_sparse = 3 * used(&values, start).count() < PACKED_BYTES;
-                if is_sparse { list(used(&values, start)) } else { pack(&values) }
+                if is_sparse { list(used(&values, start)).into_vec() } else { pack(&values) }
             });
             drop(versions);
-            registers.inner().entry((time, block)).write(bytes.into());
+            registers.inner().blocks.edit(|blocks| blocks.entry((time, block)).write(bytes.into()));
         }
     }
 
     /// Returns true if the registers are in few parts, so that [`size`](Self::size) is fast.
     pub(crate) fn is_small(&self) -> bool {
-        self.parts.len() <= 2
+        self.parts.blocks.get().is_none_or(|blocks| blocks.len() <= 1)
     }
 
     /// Returns the bytes of all parts.
     pub(crate) fn size(&self) -> usize {
-        self.parts.iter().flat_map(|(_, part)| part.values()).map(|part| part.len()).sum()
+        let blocks = self.blocks().flat_map(|(_, versions)| versions.values());
+        self.parts.first.values().map(|(_, list)| list).chain(blocks).map(|part| part.len()).sum()
     }
 
-    fn versions(&self, time: Ticks, index: u8) -> impl Iterator<Item = &Blob> {
-        self.parts.get(&(time, index)).into_iter().flat_map(Dots::values)
+    /// Returns the versions of the first list of a text.
+    fn first(&self, time: Ticks) -> impl Iterator<Item = &Blob> {
+        self.parts.first.values().filter(move |(own, _)| *own == time).map(|(_, list)| list)
+    }
+
+    /// Returns one list with all of them, and with further registers.
+    fn merged_first(&self, time: Ticks, new: &[Register]) -> Blob {
+        let mut all = RegisterList::from_slice(new);
+        self.first(time).for_each(|list| all.extend(entries(list)));
+        keep_highest(&mut all);
+        list(all)[..].into()
+    }
+
+    fn blocks(&self) -> impl Iterator<Item = (&(Ticks, u8), &Dots<Blob>)> {
+        self.parts.blocks.get().into_iter().flatten()
+    }
+
+    fn versions(&self, time: Ticks, block: u8) -> impl Iterator<Item = &Blob> {
+        self.parts.blocks.get().and_then(|all| all.get(&(time, block))).into_iter().flat_map(Dots::values)
     }
 }
 
@@ -98,18 +134,17 @@ fn block_of(index: u16) -> u8 {
 }
 
 fn run(index: u8, part: &[u8]) -> Run<'_> {
-    if index < FIRST && part.len() == PACKED_BYTES {
+    if index < BLOCKS && part.len() == PACKED_BYTES {
         Run::Packed(u16::from(index) * BLOCK_REGISTERS, part.into())
     } else {
         Run::Listed(part.into())
     }
 }
 
-/// Returns the highest value of each register, in order.
-pub(crate) fn highest(mut registers: Vec<Register>) -> Vec<Register> {
+/// Keeps the highest value of each register, in order.
+pub(crate) fn keep_highest(registers: &mut RegisterList) {
     registers.sort_unstable_by_key(|(index, value)| (*index, Reverse(*value)));
     registers.dedup_by_key(|(index, _)| *index);
-    registers
 }
 
 /// A HyperLogLog as readers see it.
@@ -140,11 +175,11 @@ impl<'a> Sketch<'a> {
         let created = self.created().map(|bytes| Run::Listed(bytes.into()).get(index));
         let mut value = created.fold(self.text.get(index), u8::max);
         let Some(registers) = self.registers else { return value };
+        let block = block_of(index);
         for time in &self.times {
-            for part in [block_of(index), FIRST] {
-                let versions = registers.versions(*time, part);
-                value = versions.map(|bytes| run(part, bytes).get(index)).fold(value, u8::max);
-            }
+            let first = registers.first(*time).map(|list| Run::Listed(list[..].into()));
+            let versions = registers.versions(*time, block).map(|bytes| run(block, bytes));
+            value = first.chain(versions).map(|run| run.get(index)).fold(value, u8::max);
         }
         value
     }
@@ -169,8 +204,8 @@ impl<'a> Sketch<'a> {
             return count();
         };
         let mut kept = registers.count.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.take_if(|(times, _)| *times != self.times);
-        kept.get_or_insert_with(|| (self.times.clone(), count())).1
+        kept.take_if(|kept| kept.0 != self.times);
+        kept.get_or_insert_with(|| Box::new((self.times.clone(), count()))).1
     }
 
     /// Returns the string; `None` if it is still the one that was set.
@@ -180,19 +215,20 @@ impl<'a> Sketch<'a> {
     }
 
     /// Returns the registers that are not 0, in order, if sorting them is faster than visiting all.
-    fn listed(&self) -> Option<Vec<Register>> {
+    fn listed(&self) -> Option<RegisterList> {
         let Run::Listed(text) = &self.text else { return None };
         if self.registers.is_some_and(|registers| !registers.is_small()) {
             return None;
         }
-        let mut all: Vec<Register> = entries(text).collect();
+        let mut all: RegisterList = entries(text).collect();
         for run in self.runs() {
             let Run::Listed(list) = run else { return None };
             all.extend(entries(&list));
         }
         // The lists may come from a peer.
         all.retain(|(index, value)| usize::from(*index) < REGISTERS && *value > 0);
-        Some(highest(all))
+        keep_highest(&mut all);
+        Some(all)
     }
 
     /// Returns the lists of the registers with which nodes have created the key.
@@ -201,11 +237,13 @@ impl<'a> Sketch<'a> {
     }
 
     fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        let all = self.registers.into_iter().flat_map(|registers| registers.parts.iter());
-        let applying = all.filter(|((time, _), _)| self.times.contains(time));
+        let first = self.registers.into_iter().flat_map(|registers| registers.parts.first.values());
+        let first = first.filter(|(time, _)| self.times.contains(time)).map(|(_, list)| &list[..]);
+        let blocks = self.registers.into_iter().flat_map(Registers::blocks);
+        let blocks = blocks.filter(|((time, _), _)| self.times.contains(time));
         let raised =
-            applying.flat_map(|((_, index), versions)| versions.values().map(|part| run(*index, part)));
-        self.created().map(|list| Run::Listed(list.into())).chain(raised)
+            blocks.flat_map(|((_, index), versions)| versions.values().map(|part| run(*index, part)));
+        self.created().chain(first).map(|list| Run::Listed(list.into())).chain(raised)
     }
 }
 

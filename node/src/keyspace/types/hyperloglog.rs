@@ -11,8 +11,8 @@
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::hyperloglog::Register;
-use crate::keyspace::entry::registers::{Sketch, highest};
-use crate::keyspace::entry::{StringValue, raise_registers, set};
+use crate::keyspace::entry::registers::{RegisterList, Sketch, keep_highest};
+use crate::keyspace::entry::{StringValue, raise_registers, set, view};
 
 /// The maximum number of registers in the text of a new key. With so few, its creation is one event.
 const MAX_CREATED_REGISTERS: usize = 12;
@@ -30,31 +30,48 @@ impl Keyspace {
         key: &[u8],
         registers: impl Iterator<Item = Register>,
     ) -> Result<bool, Error> {
-        let old = self.sketch(key)?;
-        let mut registers: Vec<Register> = registers.collect();
-        match &old {
-            Some(old) if registers.len() > MAX_SEARCHED_REGISTERS => {
-                let all = old.read();
-                registers.retain(|(index, value)| all.values()[usize::from(*index)] < *value);
+        let mut registers: RegisterList = registers.collect();
+        // A full sketch rarely changes, and a transaction takes longer than a read. A new one nearly always does, and
+        // a read would only add a search for the key.
+        if !std::mem::take(&mut self.has_raised)
+            && let Some(old) = self.sketch(key)?
+        {
+            retain_higher(&mut registers, &old);
+            if registers.is_empty() {
+                return Ok(false);
             }
-            Some(old) => registers.retain(|(index, value)| old.get(*index) < *value),
-            None => {}
         }
-        let is_new = old.is_none();
-        drop(old);
-        if !is_new && registers.is_empty() {
-            return Ok(false);
-        }
-        let registers = highest(registers);
-        let fits = is_new && registers.len() <= MAX_CREATED_REGISTERS;
-        let (created, raised) = registers.split_at(if fits { registers.len() } else { 0 });
-        self.update(key, |entry| {
+        let raised = self.try_update(key, |entry| {
+            let is_new = view(entry).kind().is_none();
+            if !is_new {
+                retain_higher(&mut registers, &Sketch::of(view(entry))?);
+                if registers.is_empty() {
+                    return Err(None);
+                }
+            }
+            keep_highest(&mut registers);
+            let fits = is_new && registers.len() <= MAX_CREATED_REGISTERS;
+            let (created, raised) = registers.split_at(if fits { registers.len() } else { 0 });
             if is_new {
                 set(entry, StringValue::implicit(created));
             }
             raise_registers(entry, raised);
+            Ok(())
         });
-        self.notify(b'$', "pfadd", key);
-        Ok(true)
+        match raised {
+            Ok(()) => self.notify(b'$', "pfadd", key),
+            Err(_) => self.record_use(key),
+        }
+        self.has_raised = raised.is_ok();
+        raised.err().flatten().map_or(Ok(self.has_raised), Err)
+    }
+}
+
+fn retain_higher(registers: &mut RegisterList, old: &Sketch<'_>) {
+    if registers.len() > MAX_SEARCHED_REGISTERS {
+        let all = old.read();
+        registers.retain(|(index, value)| all.values()[usize::from(*index)] < *value);
+    } else {
+        registers.retain(|(index, value)| old.get(*index) < *value);
     }
 }

@@ -48,6 +48,23 @@ fn concurrent_additions_count_as_on_one_node() {
 }
 
 #[test]
+fn the_elements_of_a_concurrent_creation_survive_additions_and_a_deletion_that_has_not_seen_it() {
+    for is_later in [false, true] {
+        let [mut oslo, mut lima, mut rome] = [(); 3].map(|()| Node::new());
+        let now = oslo.db.keys.now();
+        lima.db.keys.set_now(if is_later { now + 1_000 } else { now - 1_000 });
+        oslo.run("PFADD h a; PFADD h b");
+        lima.run("PFADD h c; PFADD h d");
+        rome.join(&oslo);
+        rome.run("DEL h");
+        oslo.join(&lima);
+        assert_eq!(oslo.ask("PFADD h e; PFCOUNT h"), "5");
+        oslo.join(&rome);
+        assert_eq!([oslo.ask("PFADD h c d"), oslo.ask("PFADD h b")], ["0", "1"]);
+    }
+}
+
+#[test]
 fn a_change_of_the_string_applies_to_the_raised_registers() {
     let mut node = Node::new();
     let mut expected = text_in(&node.run(&(repeated("PFADD h", "#", 5_000) + "; GET h"))).to_vec();
