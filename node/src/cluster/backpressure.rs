@@ -12,7 +12,7 @@
 //! get reports, so its writes do not count against the credit of the node that relays them.
 //!
 //! A node that evicts keeps a backlog for each peer at all times. Its log is short, and a transfer would
-//! take more memory than it may have.
+//! take more memory than it may have. While its eviction is behind, it also pauses the writers of its peers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -40,6 +40,15 @@ pub(super) struct Backpressure {
     reported: u64,
     /// The monotonic time of the next report and the next checkpoints.
     next_at: u64,
+    /// The monotonic time since which some peer has asked for a pause in each iteration.
+    paused_since: Option<u64>,
+}
+
+/// The last [`Frame::Pause`] in each direction of a connection.
+#[derive(Default)]
+pub(super) struct Pauses {
+    sent: bool,
+    pub(super) received: bool,
 }
 
 /// The writes that a peer lacks.
@@ -115,11 +124,28 @@ impl Cluster {
         self.members().len().saturating_sub(heard.count())
     }
 
+    /// Asks the peers to let their writers wait, or to go on.
+    pub(crate) fn pause_peers(&mut self, is_on: bool) {
+        for open in self.links.all.values_mut().filter(|open| open.has_room()) {
+            if std::mem::replace(&mut open.pauses.sent, is_on) != is_on {
+                open.push(&Frame::Pause(is_on));
+            }
+        }
+    }
+
+    /// Returns true while peers ask for that, but only for the first seconds. Call it in each iteration.
+    pub(crate) fn poll_pause(&mut self) -> bool {
+        let is_on = self.links.all.values().any(|open| open.pauses.received && open.silence < MAX_SILENCE);
+        let since = &mut self.backpressure.paused_since;
+        *since = is_on.then(|| since.unwrap_or(self.uptime));
+        since.is_some_and(|since| self.uptime < since + STALL_TIMEOUT)
+    }
+
     /// Reports the steps of an incoming transfer, and limits the writers for those of the peers.
     pub(super) fn apply_backpressure(&mut self, keys: &mut Keyspace) {
         // A node with JetStream finds the later writes there.
         let steps = if self.has_jetstream() { 0 } else { keys.received_steps() };
-        let (Backpressure { backlogs, reported, next_at }, now) = (&mut self.backpressure, self.uptime);
+        let (Backpressure { backlogs, reported, next_at, .. }, now) = (&mut self.backpressure, self.uptime);
         let is_due = now >= *next_at;
         if is_due {
             *next_at = now + MIN_INTERVAL;

@@ -9,6 +9,7 @@ use rejoin::causality::Ticks;
 use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
 use rejoin::{Replica, Version};
 
+use super::backpressure::Pauses;
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
@@ -134,6 +135,7 @@ pub(super) struct Open {
     /// The time since the last frame.
     pub(super) silence: Duration,
     relays: Relays,
+    pub(super) pauses: Pauses,
 }
 
 /// The versions of a shard that another node has reported.
@@ -176,14 +178,19 @@ impl Open {
             ahead_since: Some(keys.now()),
             silence: Duration::ZERO,
             relays: Relays::default(),
+            pauses: Pauses::default(),
         }
     }
 
     /// Queues a frame, unless the peer does not read them. It must be one that is repeated.
     pub(super) fn push(&mut self, frame: &Frame<'_>) {
-        if self.urgent.len() < MAX_URGENT_FRAMES {
+        if self.has_room() {
             self.urgent.push_back(frame.encode());
         }
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.urgent.len() < MAX_URGENT_FRAMES
     }
 
     pub(super) fn answers(&self, liveness: &Liveness) -> bool {
@@ -268,6 +275,7 @@ impl Cluster {
                 open.reports[shard] = Some(Report { met: Version::new(), next: version });
             }
             Frame::Steps(steps) => self.backpressure.handle_steps(keys, *id, steps, self.uptime),
+            Frame::Pause(is_on) => open.pauses.received = is_on,
             Frame::Ping(sent) => open.push(&Frame::Pong(sent, self.expiry.system_clock(self.uptime))),
             // Later times cannot be written.
             Frame::Pong(sent, time) if time < Ticks::LAST_MILLIS / 2 => {

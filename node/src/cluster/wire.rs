@@ -21,6 +21,7 @@ const ANSWER: u8 = 0xfd;
 const QUESTION: u8 = 0xfe;
 const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
+const PAUSE: u8 = 0xf1;
 
 /// The maximum number of a client's bytes in one broadcast. Other frames pass between two of them.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 60_000;
@@ -38,6 +39,8 @@ pub(crate) enum Frame<'a> {
     Ping(u64),
     /// The progress of the transfer that the sender receives: see [`backpressure`](super::backpressure).
     Steps(u64),
+    /// True while the sender is short of memory, and asks the writers to wait.
+    Pause(bool),
     /// The reply to a `Ping`: its time, and the system clock.
     Pong(u64, u64),
     /// The question of a [round](super::expiry::rounds), and its answer with the sender's time.
@@ -126,6 +129,7 @@ impl<'a> Frame<'a> {
             Frame::Probe(probe) => tagged(PROBE, probe.encode()),
             Frame::FirstReport(report) => tagged(FIRST_REPORT, fields(report).encode()),
             Frame::Steps(steps) => tagged(STEPS, steps.encode()),
+            Frame::Pause(is_on) => tagged(PAUSE, is_on.encode()),
             Frame::Ping(sent) => tagged(PING, sent.encode()),
             Frame::Pong(sent, time) => tagged(PONG, (*sent, *time).encode()),
             Frame::Round(question) => tagged(ROUND, fields(question).encode()),
@@ -149,6 +153,7 @@ impl<'a> Frame<'a> {
         let question = || checked(Codec::decode(content).ok()?);
         Some(match tag {
             SUBSCRIBERS => Frame::Subscribers(Codec::decode(content).ok()?),
+            PAUSE => Frame::Pause(Codec::decode(content).ok()?),
             ..MESHED => Frame::Link(tag, content),
             MESHED => Frame::Meshed(Codec::decode(content).ok()?),
             STEPS => Frame::Steps(Codec::decode(content).ok()?),

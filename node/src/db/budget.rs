@@ -181,6 +181,8 @@ pub(crate) struct Memory {
     pub(super) heap: HeapBudget,
     /// The last key that eviction has visited during the incoming transfer.
     pub(super) searched: Blob,
+    /// The monotonic time since which the writers of a cache wait for a peer.
+    pub(super) waiting_since: Option<u64>,
 }
 
 impl Memory {

@@ -14,6 +14,8 @@ const MAX_BATCH_KEYS: u64 = 64;
 const MAX_EVICTED: usize = 4_000;
 /// The members that take as long as the choice of a key. A key that makes room for a write counts as one.
 const KEY_COST: usize = 10;
+/// The time for which the writers of a cache wait while those of its peers go on, in milliseconds.
+const MAX_UNFAIR_WAIT: u64 = 250;
 
 /// Estimates the bytes that the eviction of a key frees.
 fn size(key: &[u8], view: View<'_>) -> u64 {
@@ -35,14 +37,43 @@ impl Db {
         }
     }
 
-    /// Evicts keys until the allocated bytes are within the budget. It runs between requests, so no key
+    /// Evicts keys, and lets writers wait if they outrun that. It runs between requests, so no key
     /// vanishes within a transaction or a script.
     pub(super) fn evict(&mut self) {
         self.keys.reserve_accesses();
         (self.memory.heap.is_behind, self.memory.heap.is_exhausted) = (false, false);
         let Some(limit) = self.memory.limit().filter(|_| self.keys.is_cache()) else {
+            self.cluster.pause_peers(false);
             return self.keys.hold_writers(false);
         };
+        let written = std::mem::take(&mut self.memory.heap.written);
+        let saved = self.disk.is_saving().then(|| self.keys.slice_bytes());
+        let outruns_snapshot = self.memory.heap.outruns_snapshot(limit, written, saved);
+        self.evict_to_budget(limit, written);
+        let is_starved = self.are_writers_starved();
+        let (heap, keys) = (&self.memory.heap, &self.keys);
+        let is_saving = keys.keeps_many_old_values() && !heap.is_transferring;
+        let is_freeing = heap.is_behind || (keys.is_removing() || is_saving) && self.may_write().is_ok();
+        let is_outrun = outruns_snapshot && keys.disk_error().is_none()
+            || heap.outruns_eviction(limit)
+            || is_freeing && heap.lacks_room_for_write(limit, allocated());
+        // An iteration evicts more for the writes of its own clients, but not for those of peers.
+        let is_flooded = (is_freeing || keys.is_ahead_of_peers()) && heap.is_far_over(limit, allocated());
+        self.cluster.pause_peers(is_outrun || is_flooded || is_starved);
+        let is_paused = self.cluster.poll_pause() && !self.is_stopping;
+        self.keys.hold_writers(is_outrun || is_paused);
+    }
+
+    /// Returns true if writers have long been waiting for a peer. The writes of other nodes, and the evictions for
+    /// them, may keep the log full.
+    fn are_writers_starved(&mut self) -> bool {
+        let (now, since) = (self.cluster.uptime(), &mut self.memory.waiting_since);
+        *since = (self.waits.has_writers() && self.keys.is_ahead_of_peers()).then(|| since.unwrap_or(now));
+        since.is_some_and(|since| now > since + MAX_UNFAIR_WAIT)
+    }
+
+    /// Evicts keys until the allocated bytes are within the budget. Clients have `written` bytes since the last call.
+    fn evict_to_budget(&mut self, limit: u64, written: u64) {
         // The slices of an incoming transfer become keys, so old keys make room for them.
         let (is_sending, is_receiving) = (self.keys.has_transfer(false), self.keys.has_transfer(true));
         // The other nodes may have removed an expiry that this one still sees.
@@ -58,10 +89,6 @@ impl Db {
         let keys = self.keys.stored();
         heap.turnover += keys.abs_diff(std::mem::replace(&mut heap.keys, keys));
         let log_end = self.keys.logged_bytes() + heap.max_logged(allocated());
-        let written = std::mem::take(&mut heap.written);
-        let is_ahead =
-            heap.outruns_snapshot(limit, written, self.disk.is_saving().then(|| self.keys.slice_bytes()));
-        self.keys.hold_writers(is_ahead && self.keys.disk_error().is_none());
         if heap.takes_sample(self.keys.logged_bytes()) {
             let sample = self.keys.victims(1, |_| true);
             for (key, entry) in sample {
@@ -72,7 +99,11 @@ impl Db {
             }
         }
         heap.set_log(self.keys.log_bytes(), self.keys.evictable());
-        let (mut excess, allowance) = (heap.excess(allocated()), heap.allowance(written));
+        let (mut excess, mut allowance) = (heap.excess(allocated()), heap.allowance(written));
+        // Large writes cannot wait for the end of a snapshot, which soon writes and frees the few keys that go for them.
+        if heap.has_large_writes(limit) && !heap.is_transferring && !self.keys.keeps_many_old_values() {
+            allowance = u64::MAX;
+        }
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
         let (is_over, mut unpaid) = (excess.min(allowance) > 0, written);
         self.bound_log_of_absent(is_over);
@@ -125,10 +156,5 @@ impl Db {
         }
         self.memory.heap.is_behind =
             (excess > 0 || is_over && self.keys.is_removing()) && self.may_write().is_ok();
-        let heap = &self.memory.heap;
-        let is_freeing = heap.is_behind || self.keys.is_removing() && self.may_write().is_ok();
-        if heap.outruns_eviction(limit) || is_freeing && heap.lacks_room_for_write(limit, allocated()) {
-            self.keys.hold_writers(true);
-        }
     }
 }

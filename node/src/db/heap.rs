@@ -23,7 +23,7 @@
 //! leaves room for a full log, and the log does not count against it. The reserve itself evicts nothing.
 //!
 //! A large write takes several times its size until it is stored. So the budget leaves room for the largest recent one,
-//! and further writers wait until keys were evicted for it.
+//! and further writers, also those of the peers, wait until keys were evicted for it.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
@@ -117,6 +117,11 @@ impl HeapBudget {
         self.counted(allocated).saturating_sub(self.bytes())
     }
 
+    /// Returns true if the excess takes a quarter of the room between the target and the limit.
+    pub(super) fn is_far_over(&self, limit: u64, allocated: u64) -> bool {
+        self.excess(allocated) > limit * (100 - TARGET_PERCENT) / 100 / 4
+    }
+
     /// Counts a write of a client or a peer. Returns true if it is large.
     pub(super) fn note_write(&mut self, limit: u64, bytes: u64) -> bool {
         let memory = bytes.saturating_mul(WRITE_FACTOR);
@@ -125,6 +130,10 @@ impl HeapBudget {
             self.largest_write = self.largest_write.max(memory).min(limit / LARGE_WRITE_SHARE);
         }
         is_large
+    }
+
+    pub(super) fn has_large_writes(&self, limit: u64) -> bool {
+        self.largest_write > limit / SMALL_WRITE_SHARE
     }
 
     /// Returns true if a key should be sampled at a position in the log.
@@ -193,7 +202,7 @@ impl HeapBudget {
 
     /// Returns true if large writes have exceeded the budget. The next one must wait while keys are removed.
     pub(super) fn lacks_room_for_write(&self, limit: u64, allocated: u64) -> bool {
-        self.largest_write > limit / SMALL_WRITE_SHARE && self.excess(allocated) > 0
+        self.has_large_writes(limit) && self.excess(allocated) > 0
     }
 
     /// Adjusts the budget after a measurement.

@@ -64,7 +64,8 @@ pub(super) struct Merging {
     /// The size of the log, and the bytes by which transfers have lengthened it.
     log_bytes: u64,
     extra_log_bytes: u64,
-    /// The weight of the log beyond which writers wait.
+    /// The weight of the writes that a peer may lack, and the weight of the log beyond which writers wait.
+    max_backlog: u64,
     max_weight: Option<u64>,
     /// True while they wait in any case.
     holds_writers: bool,
@@ -74,7 +75,8 @@ impl Keyspace {
     /// Uses slices from now on, also in the shards that are loaded later.
     pub(crate) fn use_slices(&mut self) {
         let (slice_bytes, log_bytes) = (self.max_slice_bytes(), self.max_log_bytes());
-        self.merging = Some(Merging { slice_bytes, log_bytes, ..Merging::default() });
+        self.merging =
+            Some(Merging { slice_bytes, log_bytes, max_backlog: log_bytes / 5, ..Merging::default() });
         self.cluster.use_slices(SLICE_BYTES);
         self.use_slices_in_all();
     }
@@ -183,9 +185,14 @@ impl Keyspace {
 
     /// Returns true if writers must wait for transfers and snapshots.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.has_busy() && self.busy().any(Replica::is_backlogged)
+        self.keeps_many_old_values()
             || self.merging.as_ref().is_some_and(|merging| merging.holds_writers)
             || self.is_ahead_of_peers()
+    }
+
+    /// Returns true if they must wait because transfers and snapshots still need too many replaced values.
+    pub(crate) fn keeps_many_old_values(&self) -> bool {
+        self.has_busy() && self.busy().any(Replica::is_backlogged)
     }
 
     /// Returns true if they must wait because a peer lacks too many writes.
@@ -193,7 +200,7 @@ impl Keyspace {
         self.exceeds_backlog_by(0)
     }
 
-    /// Returns true if a peer lacks twice as many. Removals wait for that, and writers earlier, so these cannot starve them.
+    /// Returns true if a peer lacks a further fifth of the log. Removals wait for that, and writers earlier, so these cannot starve them.
     pub(crate) fn is_far_ahead_of_peers(&self) -> bool {
         self.exceeds_backlog_by(self.log_bytes().1 / 5)
     }
@@ -248,11 +255,11 @@ impl Keyspace {
         self.merging.as_ref().map_or(0, |merging| merging.received_steps)
     }
 
-    /// Lets writers wait once the weight exceeds `limit` by a fifth of the log, and lengthens the log. The
+    /// Lets writers wait once the weight exceeds `limit` by a fifth of the usual log, and lengthens the log. The
     /// rest is room for the largest value, and for the writes of other nodes that are on their way.
     pub(crate) fn limit_writers(&mut self, limit: u64, extra_log_bytes: u64) {
         let Some(merging) = &mut self.merging else { return };
-        merging.max_weight = limit.checked_add(merging.log_bytes / 5);
+        merging.max_weight = limit.checked_add(merging.max_backlog);
         if std::mem::replace(&mut merging.extra_log_bytes, extra_log_bytes) != extra_log_bytes {
             self.resize_logs();
         }
@@ -475,9 +482,10 @@ impl Keyspace {
         let (max_log_bytes, max_slice_bytes) = (self.max_log_bytes(), self.max_slice_bytes());
         let of_cache = memory.filter(|_| self.is_cache()).map(|limit| limit / CACHE_SLICES);
         let Some(merging) = &mut self.merging else { return };
-        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8)
-            .max(of_cache.map_or(0, |_| largest_write))
-            .clamp(1 << 20, max_log_bytes);
+        let usual = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, max_log_bytes);
+        merging.log_bytes = usual.max(of_cache.map_or(0, |_| largest_write.min(max_log_bytes)));
+        // With a fifth of the longer log, each node could have two such writes on their way.
+        merging.max_backlog = usual / 5;
         let bytes = of_cache.map_or(max_slice_bytes, |bytes| {
             (bytes as usize / self.all.len()).clamp(max_slice_bytes / 8, max_slice_bytes)
         });

@@ -16,6 +16,35 @@ fn a_cache_slows_its_writers_for_a_peer_that_answers() {
     assert_eq!(flood(&mut sides[0]), 40, "the peer is silent");
 }
 
+/// Returns true if the writers of a cache wait after its next iteration.
+fn holds_writers(side: &mut Side) -> bool {
+    side.db.keys.set_policy(Policy::AllkeysLru);
+    side.db.limit_memory(Some(1 << 40));
+    side.db.resume();
+    side.db.keys.is_backlogged()
+}
+
+#[test]
+fn a_pause_holds_the_writers_of_a_cache_until_it_ends_or_the_peer_is_stuck() {
+    let (mut sides, ends) = pair();
+    let mut after = |millis, pauses: &[bool]| {
+        for is_on in pauses {
+            sides[0].db.cluster.pause_peers(*is_on);
+        }
+        sides[0].db.replicate(&mut sides[0].sent);
+        sides[1].db.cluster.uptime += millis;
+        for frame in sides[0].take_frames(ends[0]) {
+            sides[1].handle(ends[1], &frame);
+        }
+        holds_writers(&mut sides[1])
+    };
+    assert!(after(0, &[true]) && !after(0, &[false]) && after(0, &[true]));
+    assert!(after(4_000, &[false, true]) && !after(1_000, &[]), "a pause cannot be prolonged");
+    assert!(!after(0, &[false]) && after(0, &[true]));
+    sides[1].db.cluster.links.all.values_mut().for_each(|open| open.silence = Duration::from_secs(1));
+    assert!(!holds_writers(&mut sides[1]), "the peer is silent");
+}
+
 #[test]
 fn a_cache_shortens_a_long_log_between_ticks() {
     for (policy, is_shortened) in [(Policy::AllkeysLru, true), (Policy::Noeviction, false)] {
