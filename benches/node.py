@@ -264,10 +264,10 @@ class Contest:
             spent = [after - before for before, after in zip(begun, self.cpu())]
         add_row(self.table, name, [time / count * 1e6 for time, count in zip(spent, counts)], "µs", goal)
 
-    def benchmark(self, name, command, count, pipeline, goal, keys=KEYS):
+    def benchmark(self, name, command, count, pipeline, goal, keys=KEYS, turns=3):
         """Measures a command with 50 clients. `#` stands for a random number below `keys`."""
         name += f", {pipeline} in a pipeline" if pipeline > 1 else ""
-        self.measure(name, lambda server: clients(server, command, count, pipeline, keys), goal)
+        self.measure(name, lambda server: clients(server, command, count, pipeline, keys), goal, turns)
 
     def probe(self, name, request, goal=2, most=2_000):
         """Measures requests of one client, in growing pipelines for 30 ms."""
@@ -396,7 +396,7 @@ def types():
     count, draw = KEYS // 10, random.Random(1)
     with Contest("types") as contest:
         places = filling("GEOADD", "places", lambda n: (draw.uniform(0, 10), draw.uniform(40, 50), n), count)
-        jobs = b"".join(encode("XADD", "jobs", n + 1, "name", TEXT) for n in range(2 * count))
+        jobs = b"".join(encode("XADD", "jobs", n + 1, "name", TEXT) for n in range(4 * count))
         contest.load(places + jobs + encode("XGROUP", "CREATE", "jobs", "g", 0))
         for name, command, share in (
             ("`XADD`", f"XADD log * name {TEXT}", 1),
@@ -412,7 +412,7 @@ def types():
             ("`GEOSEARCH` of 10", "GEOSEARCH places FROMLONLAT 5 45 BYRADIUS 10 km ASC COUNT 10", 8),
         ):
             contest.benchmark(name, command, 4_000 // share, 1, 1.5, count)
-            contest.benchmark(name, command, 32_000 // share, 16, 1.5, count)
+            contest.benchmark(name, command, 32_000 // share, 16, 1.5, count, turns=9)
 
 
 SCRIPTS = {
@@ -565,6 +565,8 @@ def eviction():
         "`SADD` of 2,000 long members": (lambda n: ("SADD", n, *(b"%d" % at + page[:600] for at in range(2_000))), 1_200_000),
         "`ZADD` of long members to 20 keys": (lambda n: ("ZADD", n % 20, n, b"%d" % n + 4 * page), 4_000),
         "`SET` of 100 kB": (lambda n: ("SET", n, 100 * page), 100_000),
+        "`SET` of 4 MB": (lambda n: ("SET", n, 4_000 * page), 4_000_000),
+        "`SADD` of 60,000 short members": (lambda n: ("SADD", n, *range(60_000)), 3_600_000),
         "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),
     }
     for count, (name, row) in itertools.product((1, 3), loads.items()):
