@@ -34,6 +34,8 @@ fn count(call: &mut Call<'_>) -> Outcome {
 }
 
 fn merge(call: &mut Call<'_>) -> Outcome {
+    // As in Redis, the error of the target comes first.
+    call.db.keys.sketch(call.args[1])?;
     let union = union(call, &call.args[2..])?;
     call.db.claim(|_| union.used().count().min(DENSE_BYTES))?;
     call.db.keys.raise(call.args[1], union.used())?;
