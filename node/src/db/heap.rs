@@ -212,7 +212,8 @@ impl HeapBudget {
             [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
         self.largest_write -= self.largest_write.div_ceil(1_024);
         // Memory that is not in keys, or only for a moment, must not empty the cache.
-        let floor = limit / 8 + if self.absent > 0 { limit / 4 } else { 0 };
+        let absent_log = if self.absent > 0 { (limit / 4).saturating_sub(self.largest_write) } else { 0 };
+        let floor = limit / 8 + absent_log;
         let (allocated, mut bytes) = (self.counted(allocated), self.bytes());
         if resident <= target {
             let room = (target - resident)
@@ -295,6 +296,12 @@ mod tests {
     fn the_log_for_an_absent_member_leaves_room_for_keys() {
         let budget = &mut HeapBudget { absent: 1, ..HeapBudget::default() };
         assert_eq!(after(budget, [(680, 300), (960, 400)]), [400, 375]);
+    }
+
+    #[test]
+    fn large_writes_take_the_room_of_the_log_for_an_absent_member() {
+        let budget = &mut HeapBudget { absent: 1, largest_write: 300, ..HeapBudget::default() };
+        assert_eq!(after(budget, [(680, 300), (960, 400)]), [300, 285]);
     }
 
     #[test]
