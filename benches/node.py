@@ -382,10 +382,13 @@ def bulk():
             ("`BITPOS` at the end of 125 kB", "BITPOS bits:last 1"),
             ("`BITOP AND` of two", "BITOP AND bits bits:a bits:b"),
             ("`PFMERGE` of two", "PFMERGE seen seen:a seen:b"),
+            ("`COPY` of a HyperLogLog", "COPY seen:a seen:copy REPLACE"),
             ("`ZINTERSTORE` of two with 4,000 members", "ZINTERSTORE top 2 top:a top:b"),
             ("`COPY` over a hash of 200", "COPY h copy REPLACE"),
         ):
             contest.probe(name, lambda: encode(*command.split()), 1.25)
+        many = lambda: encode("PFADD", "seen:b", *(draw.random() for _ in range(20))) + encode("PFCOUNT", "seen:b")
+        contest.probe("`PFADD` of 20, `PFCOUNT`", many, 1.5)
         objects = json.dumps([{"id": n, "name": f"user{n}", "tags": ["a", "b"]} for n in range(100)])
         decode = encode("EVAL", "return #cjson.decode(ARGV[1])", 0, objects)
         contest.probe("`cjson.decode` of 100 objects", lambda: decode, 1.25)

@@ -187,7 +187,7 @@ impl StringValue {
     /// Returns the text of a new HyperLogLog, with its first registers in order. No client has set it, so it
     /// loses against each concurrent text, and cancels no concurrent expiry.
     pub(crate) fn implicit(registers: &[Register]) -> Self {
-        StringValue { bytes: hyperloglog::list(registers.iter().copied())[..].into(), terms: IMPLICIT }
+        StringValue { bytes: hyperloglog::list(registers.iter().copied()), terms: IMPLICIT }
     }
 
     fn is_implicit(&self) -> bool {

@@ -23,6 +23,8 @@ const HEADER_BYTES: usize = 16;
 pub(crate) const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS / 4 * 3;
 /// The length up to which Redis keeps the sparse form by default.
 const MAX_SPARSE_BYTES: usize = 3_000;
+/// The lowest bit of each byte. Eight registers are handled at once, as the bytes of a word (SWAR).
+const BYTES: u64 = u64::MAX / 0xff;
 
 /// The string without elements.
 pub(crate) const EMPTY: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80\x7f\xff";
@@ -39,7 +41,7 @@ pub(crate) fn register_of(element: &[u8]) -> Register {
 
 /// The values of some registers.
 pub(super) enum Run<'a> {
-    /// Four registers in each three bytes, from an index on.
+    /// Eight registers in each six bytes, from an index on.
     Packed(u16, Cow<'a, [u8]>),
     /// Three bytes for each register that is not 0, in order: its index and its value.
     Listed(Cow<'a, [u8]>),
@@ -54,9 +56,7 @@ impl<'a> Run<'a> {
         }
         let (header, runs) = text.split_at_checked(HEADER_BYTES).ok_or(Error::NotHyperLogLog)?;
         match (header.strip_prefix(b"HYLL"), text.len()) {
-            (Some([1, ..]), _) => {
-                Ok(Run::Listed(list(read_sparse(runs).ok_or(Error::DamagedHyperLogLog)?).into_vec().into()))
-            }
+            (Some([1, ..]), _) => Ok(Run::Listed(read_sparse(runs).ok_or(Error::DamagedHyperLogLog)?.into())),
             (Some([0, ..]), DENSE_BYTES) => Ok(match text {
                 Cow::Borrowed(text) => Run::Packed(0, text[HEADER_BYTES..].into()),
                 Cow::Owned(mut text) => Run::Packed(0, text.split_off(HEADER_BYTES).into()),
@@ -69,7 +69,7 @@ impl<'a> Run<'a> {
         match self {
             Run::Packed(first, bytes) => {
                 let at = usize::from(index.wrapping_sub(*first));
-                bytes.as_chunks().0.get(at / 4).map_or(0, |group| unpack(*group)[at % 4])
+                bytes.as_chunks().0.get(at / 8).map_or(0, |group| unpack(*group)[at % 8])
             }
             Run::Listed(bytes) => {
                 let all = bytes.as_chunks().0;
@@ -84,8 +84,8 @@ impl<'a> Run<'a> {
         match self {
             Run::Packed(own, bytes) => {
                 let values = values.get_mut(usize::from(own.wrapping_sub(first))..).unwrap_or_default();
-                for (values, group) in values.as_chunks_mut::<4>().0.iter_mut().zip(bytes.as_chunks().0) {
-                    values.iter_mut().zip(unpack(*group)).for_each(|(value, new)| *value = new.max(*value));
+                for (values, group) in values.as_chunks_mut().0.iter_mut().zip(bytes.as_chunks().0) {
+                    *values = highest(*values, unpack(*group));
                 }
             }
             Run::Listed(bytes) => raise(values, first, entries(bytes)),
@@ -107,21 +107,35 @@ pub(super) fn raise_packed(bytes: &[u8], first: u16, registers: &[Register]) -> 
     let mut bytes = bytes.to_vec();
     for (index, new) in registers {
         let at = usize::from(index - first);
-        let group = &mut bytes.as_chunks_mut().0[at / 4];
+        let group = &mut bytes.as_chunks_mut().0[at / 8];
         let mut values = unpack(*group);
-        values[at % 4] = values[at % 4].max(*new);
-        *group = pack_four(values);
+        values[at % 8] = values[at % 8].max(*new);
+        *group = pack_eight(values);
     }
     bytes
 }
 
 /// Returns the registers among `values` that are not 0.
 pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> {
-    (first..).zip(values.iter().copied()).filter(|(_, value)| *value > 0)
+    // A test of each register would often be mispredicted.
+    let (mut groups, mut word, mut end) = (values.as_chunks().0.iter(), 0, first);
+    std::iter::from_fn(move || {
+        while word == 0 {
+            (word, end) = (u64::from_le_bytes(*groups.next()?), end + 8);
+        }
+        let at = word.trailing_zeros() / 8;
+        let value = (word >> (8 * at)) as u8;
+        word &= !(0xff << (8 * at));
+        Some((end - 8 + at as u16, value))
+    })
 }
 
-pub(super) fn list(registers: impl IntoIterator<Item = Register>) -> SmallVec<[u8; 64]> {
-    registers.into_iter().flat_map(|(index, value)| [(index >> 8) as u8, index as u8, value]).collect()
+pub(super) fn list<T: for<'a> From<&'a [u8]>>(registers: impl IntoIterator<Item = Register>) -> T {
+    registers.into_iter().map(entry).collect::<SmallVec<[_; 16]>>().as_flattened().into()
+}
+
+fn entry((index, value): Register) -> [u8; 3] {
+    [(index >> 8) as u8, index as u8, value]
 }
 
 /// Returns the registers in a [`list`].
@@ -134,20 +148,37 @@ fn listed([high, low, value]: [u8; 3]) -> Register {
 }
 
 pub(super) fn pack(values: &[u8]) -> Vec<u8> {
-    values.as_chunks().0.iter().copied().map(pack_four).collect::<Vec<_>>().into_flattened()
+    values.as_chunks().0.iter().copied().map(pack_eight).collect::<Vec<_>>().into_flattened()
 }
 
-fn pack_four([a, b, c, d]: [u8; 4]) -> [u8; 3] {
-    [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2]
+/// Closes the gaps between neighbours, then between their pairs, and then between both halves.
+fn pack_eight(values: [u8; 8]) -> [u8; 6] {
+    let word = u64::from_le_bytes(values);
+    let word = word & 0x003f_003f_003f_003f | word >> 2 & 0x0fc0_0fc0_0fc0_0fc0;
+    let word = word & 0x0000_0fff_0000_0fff | word >> 4 & 0x00ff_f000_00ff_f000;
+    let [group @ .., _, _] = (word & 0xff_ffff | word >> 32 << 24).to_le_bytes();
+    group
 }
 
-fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {
-    [a & 63, (a >> 6 | b << 2) & 63, (b >> 4 | c << 4) & 63, c >> 2]
+fn unpack(group: [u8; 6]) -> [u8; 8] {
+    let mut bytes = [0; 8];
+    bytes[..6].copy_from_slice(&group);
+    let word = u64::from_le_bytes(bytes);
+    let word = word & 0xff_ffff | word >> 24 << 32;
+    let word = word & 0x0000_0fff_0000_0fff | (word & 0x00ff_f000_00ff_f000) << 4;
+    (word & 0x003f_003f_003f_003f | (word & 0x0fc0_0fc0_0fc0_0fc0) << 2).to_le_bytes()
 }
 
-/// Returns the registers that are not 0; `None` unless the runs cover exactly all registers.
-fn read_sparse(mut runs: &[u8]) -> Option<Vec<Register>> {
-    let (mut registers, mut next) = (Vec::new(), 0);
+fn highest(old: [u8; 8], new: [u8; 8]) -> [u8; 8] {
+    let (old, new) = (u64::from_le_bytes(old), u64::from_le_bytes(new));
+    // The subtraction clears the highest bit of each byte in which the new value is greater.
+    let keeps_old = (((old | BYTES << 7) - new) >> 7 & BYTES) * 0xff;
+    (old & keeps_old | new & !keeps_old).to_le_bytes()
+}
+
+/// Returns the [`list`] of the registers that are not 0; `None` unless the runs cover exactly all registers.
+fn read_sparse(mut runs: &[u8]) -> Option<Vec<u8>> {
+    let (mut registers, mut next) = (Vec::with_capacity(runs.len().min(REGISTERS)), 0);
     while next < REGISTERS as u16 {
         let byte = *runs.split_off_first()?;
         next += match byte >> 6 {
@@ -155,12 +186,12 @@ fn read_sparse(mut runs: &[u8]) -> Option<Vec<Register>> {
             1 => u16::from_be_bytes([byte & 63, *runs.split_off_first()?]) + 1,
             _ => {
                 let len = u16::from(byte & 3) + 1;
-                registers.extend((next..next + len).map(|index| (index, (byte >> 2 & 31) + 1)));
+                registers.extend((next..next + len).map(|index| entry((index, (byte >> 2 & 31) + 1))));
                 len
             }
         };
     }
-    (next == REGISTERS as u16 && runs.is_empty()).then_some(registers)
+    (next == REGISTERS as u16 && runs.is_empty()).then(|| registers.into_flattened())
 }
 
 /// All registers, one in each byte.
@@ -199,8 +230,19 @@ impl HyperLogLog {
 
     /// Returns the string. Its cached count is always marked as stale.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let sparse = if self.is_dense { None } else { sparse(self.used()) };
+        let sparse =
+            if self.is_dense || self.min_runs() > MAX_SPARSE_BYTES { None } else { sparse(self.used()) };
         sparse.unwrap_or_else(|| [b"HYLL\0", &EMPTY[5..HEADER_BYTES], &pack(&self.values)].concat())
+    }
+
+    /// Returns a lower bound for the runs of the sparse form: the registers that differ from the next one in their group.
+    fn min_runs(&self) -> usize {
+        let changes = |values: &[u8; 8]| {
+            let word = u64::from_le_bytes(*values);
+            let differs = ((word ^ word >> 8) << 8).wrapping_add(0x7f * BYTES) >> 7 & BYTES;
+            (differs.wrapping_mul(BYTES) >> 56) as usize
+        };
+        self.values.as_chunks().0.iter().map(changes).sum()
     }
 }
 
@@ -282,6 +324,26 @@ fn tau(share: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn words_of_eight_registers_agree_with_single_ones() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for share in [0, 1, 10, 25, 100] {
+            let mut draw = || if random.u8(..100) < share { random.u8(..=32) } else { 0 };
+            let [mut old, new] = [(); 2].map(|()| (0..REGISTERS).map(|_| draw()).collect::<Vec<u8>>());
+            let all = HyperLogLog { values: new.clone(), is_dense: false };
+            let set = || (0..).zip(new.iter().copied()).filter(|(_, value)| *value > 0);
+            assert!(all.used().eq(set()));
+            assert!(sparse(set()).is_none_or(|text| all.min_runs() <= text.len() && all.encode() == text));
+            old[..64].iter_mut().zip(0..).for_each(|(value, n)| *value = n);
+            let highest: Vec<u8> = old.iter().zip(&new).map(|(old, new)| *old.max(new)).collect();
+            Run::Packed(0, pack(&old).into()).raise(&mut old, 0);
+            Run::decode(all.encode().into()).unwrap().raise(&mut old, 0);
+            assert_eq!(old, highest);
+        }
+        // This is Redis's layout.
+        assert_eq!(pack(&[1, 2, 3, 63, 0, 0, 0, 32]), [0x81, 0x30, 0xfc, 0, 0, 0x80]);
+    }
 
     #[test]
     fn the_sparse_form_has_runs_of_up_to_four_values() {

@@ -62,13 +62,8 @@ impl Registers {
         if registers.first(time).map(|list| list.len()).sum::<usize>() + 3 * new.len() < PACKED_BYTES {
             let own = (time, registers.merged_first(time, new));
             // The write replaces the lists of other texts too, so it repeats them.
-            let times: BTreeSet<Ticks> = registers
-                .parts
-                .first
-                .values()
-                .map(|(other, _)| *other)
-                .filter(|other| *other != time)
-                .collect();
+            let mut times = BTreeSet::new();
+            times.extend(registers.parts.first.values().map(|(other, _)| *other).filter(|it| *it != time));
             let others: Vec<_> =
                 times.into_iter().map(|time| (time, registers.merged_first(time, &[]))).collect();
             let first = &mut registers.inner().first;
@@ -89,7 +84,7 @@ impl Registers {
                 versions.iter().for_each(|part| run(block, part).raise(&mut values, start));
                 raise(&mut values, start, new.iter().copied());
                 let is_sparse = 3 * used(&values, start).count() < PACKED_BYTES;
-                if is_sparse { list(used(&values, start)).into_vec() } else { pack(&values) }
+                if is_sparse { list(used(&values, start)) } else { pack(&values) }
             });
             drop(versions);
             registers.inner().blocks.edit(|blocks| blocks.entry((time, block)).write(bytes.into()));
@@ -117,7 +112,7 @@ impl Registers {
         let mut all = RegisterList::from_slice(new);
         self.first(time).for_each(|list| all.extend(entries(list)));
         keep_highest(&mut all);
-        list(all)[..].into()
+        list(all)
     }
 
     fn blocks(&self) -> impl Iterator<Item = (&(Ticks, u8), &Dots<Blob>)> {

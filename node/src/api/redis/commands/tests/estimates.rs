@@ -104,6 +104,16 @@ fn an_expiry_applies_to_a_new_key_unless_it_had_passed_unseen() {
 }
 
 #[test]
+fn a_merge_reports_the_fault_of_its_target_first() {
+    let mut node = Node::new();
+    node.run("SET text x; SADD set x");
+    for (keys, error) in [("text set", "not a valid HyperLogLog"), ("set text", "wrong kind of value")] {
+        let answer = node.ask(&format!("EVAL return(redis.pcall(unpack(ARGV)).err) 0 PFMERGE {keys}"));
+        assert!(answer.contains(error), "{keys}: {answer}");
+    }
+}
+
+#[test]
 fn an_addition_sends_one_block() {
     let mut node = Node::new();
     node.run(&repeated("PFADD h", "#", 20_000));
