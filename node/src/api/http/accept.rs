@@ -18,12 +18,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -41,6 +41,8 @@ const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The silence of a client that ends a lingering close.
+const LINGER: Duration = Duration::from_secs(1);
 /// The pause after a connection could not be accepted, for instance because too many files are
 /// open.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -130,13 +132,14 @@ pub(crate) async fn serve(
         }
         tokio::spawn(async move {
             let task = async {
+                let mut stream = TimedStream::new(stream, TIMEOUT, visitor.clone());
+                stream.max_linger = max_wait(is_spare);
                 let Some(tls) = tls else {
-                    let stream = TimedStream::new(stream, TIMEOUT, visitor.clone());
                     return answer(stream, routes, is_spare, &visitor).await;
                 };
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
                 // keep its place.
-                if let Ok(Ok(stream)) = timeout(max_wait(is_spare), begin(stream, &tls, &visitor)).await {
+                if let Ok(Ok(stream)) = timeout(max_wait(is_spare), begin(stream, &tls)).await {
                     answer(stream, routes, is_spare, &visitor).await;
                 }
             };
@@ -196,24 +199,17 @@ pub(super) async fn stopping() {
 }
 
 /// Begins TLS. A client that speaks plain HTTP receives an error that says so.
-async fn begin(
-    mut stream: TcpStream,
-    tls: &TlsAcceptor,
-    visitor: &Visitor,
-) -> io::Result<TlsStream<TimedStream>> {
+async fn begin(mut stream: TimedStream, tls: &TlsAcceptor) -> io::Result<TlsStream<TimedStream>> {
     let mut first = [0];
-    if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
+    if stream.stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
         let error = ApiError::bad("needs_tls", "this port speaks HTTPS", "write the address as https://");
         stream.write_all(last(NEEDS_TLS, &error).as_bytes()).await?;
         stream.shutdown().await?;
-        // If a request were left unread, the system would reset the connection, and the client
-        // might lose the answer.
-        _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
     // Unlike a single task, a set ends when it is dropped.
     let (mut handshake, thread) = (JoinSet::new(), HANDSHAKES.as_ref().map_err(io::Error::kind)?);
-    handshake.spawn_on(tls.accept(TimedStream::new(stream, TIMEOUT, visitor.clone())), thread.handle());
+    handshake.spawn_on(tls.accept(stream), thread.handle());
     let mut stream = handshake.join_next().await.ok_or(io::ErrorKind::Interrupted)???;
     // The record with the end of the head, and so with the password, may be filled with the body.
     stream.get_mut().0.read_quota = strangers::MAX_BYTES + MAX_RECORD_BYTES;
@@ -230,11 +226,23 @@ struct TimedStream {
     visitor: Visitor,
     /// The bytes that may still be read before the authentication.
     read_quota: usize,
+    max_linger: Duration,
+    /// The time at which the output has ended.
+    closed_at: Option<Instant>,
 }
 
 impl TimedStream {
     fn new(stream: TcpStream, max_wait: Duration, visitor: Visitor) -> Self {
-        TimedStream { stream, max_wait, limit: None, visitor, read_quota: strangers::MAX_BYTES }
+        let read_quota = strangers::MAX_BYTES;
+        TimedStream {
+            stream,
+            max_wait,
+            limit: None,
+            visitor,
+            read_quota,
+            max_linger: max_wait,
+            closed_at: None,
+        }
     }
 
     /// Returns the outcome of a write of `parts`, or an error once the socket has taken nothing for too long.
@@ -301,8 +309,30 @@ impl AsyncWrite for TimedStream {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
+    /// Ends the output, and discards the input until that ends too (a lingering close). The rest of a refused upload
+    /// would reset the connection, and its client would report a broken pipe instead of the answer.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let TimedStream { stream, limit, max_linger, closed_at, .. } = &mut *self;
+        if closed_at.is_none() {
+            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
+            *limit = None;
+        }
+        let (end, mut bytes) = (*closed_at.get_or_insert_with(Instant::now) + *max_linger, [0; 8 << 10]);
+        while !is_stopping() && Instant::now() < end {
+            let mut buffer = ReadBuf::new(&mut bytes);
+            match Pin::new(&mut *stream).poll_read(context, &mut buffer) {
+                Poll::Ready(Ok(())) if !buffer.filled().is_empty() => *limit = None,
+                Poll::Ready(_) => break,
+                Poll::Pending => {
+                    return limit
+                        .get_or_insert_with(|| Box::pin(sleep(LINGER)))
+                        .as_mut()
+                        .poll(context)
+                        .map(Ok);
+                }
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -335,6 +365,37 @@ mod tests {
             io::Read::read_exact(&mut client, &mut vec![0; 1 << 18]).unwrap();
             std::thread::sleep(Duration::from_millis(100));
             stream.write_all(&piece).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_sends_all_of_a_refused_body_gets_the_answer() {
+        for is_stranger in [false, true] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let tls = Arc::new(Tls::new(&Serve::default()).unwrap());
+            tokio::spawn(serve(listener, with_permits(Router::new()), tls, 1, is_stranger));
+            let (body, mut answer) = (vec![0; 32 << 20], String::new());
+            let head = format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", body.len());
+            client.write_all(head.as_bytes()).await.unwrap();
+            client.write_all(&body).await.unwrap();
+            client.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lingering_close_ends_although_the_client_stays() {
+        for (is_sending, most) in [(false, 2 * LINGER), (true, TIMEOUT + 2 * LINGER)] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let mut stream = TimedStream::new(listener.accept().await.unwrap().0, TIMEOUT, Visitor::new());
+            let (begun, closing) = (Instant::now(), tokio::spawn(async move { stream.shutdown().await }));
+            while !closing.is_finished() {
+                _ = io::Write::write(&mut client, &b"x"[..usize::from(is_sending)]);
+                sleep(LINGER / 10).await;
+                assert!(begun.elapsed() < most);
+            }
         }
     }
 
