@@ -117,6 +117,7 @@ fn a_batch_is_carried_out_as_a_whole_or_not_at_all() {
     ] {
         let (status, _, answer) = node.ask("POST", "/v1/batch", "", &format!("[{put}, {wrong}]"));
         assert!((400..500).contains(&status) && answer.contains("request 2: "), "{wrong}: {answer}");
+        assert!(!answer.contains("use GET"), "{wrong}: {answer}");
         assert_eq!(node.get("/replicate"), all, "{wrong}");
     }
 }

@@ -141,6 +141,11 @@ impl Request {
             ("lists", _, GET) => Act::Items(limit),
             ("lists", _, "POST") => Act::Push(end, text(content)?),
             ("lists", _, "DELETE") => Act::Pop(end),
+            // Only a batch comes this way.
+            ("keys", _, GET) => {
+                let help = "read it in a request of its own, whose answer has its type and its ETag";
+                return Err(ApiError::bad("not_in_batch", "a batch cannot read /v1/keys/{key}", help));
+            }
             ("sets" | "hashes" | "sorted", false, _) => return Err(ApiError::wrong_method(GET)),
             ("keys" | "sets" | "hashes", ..) => return Err(ApiError::wrong_method("GET, PUT, DELETE")),
             ("count", ..) => return Err(ApiError::wrong_method("GET, POST")),
