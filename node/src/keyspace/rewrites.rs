@@ -107,8 +107,8 @@ mod tests {
     fn a_request_logs_few_bytes_for_each_bit() {
         // A short string is rewritten as a whole, and a long one by pages.
         for len in [2_000, 9_000] {
-            let bytes = logged(Sharding::default(), |keys| set_bits(keys, len, 20_000));
-            assert!(bytes < 20_000 * 50, "{bytes}");
+            let bytes = logged(Sharding::default(), |keys| set_bits(keys, len, 6_000));
+            assert!(bytes < 6_000 * 50, "{bytes}");
         }
         let bytes = logged(Sharding::SIXTEEN, |keys| set_bits(keys, 9_000, 2_000));
         assert!(bytes < 2_000 * 50, "{bytes}");

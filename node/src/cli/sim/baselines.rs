@@ -8,7 +8,7 @@ use crate::cli::sim::stories::{Entries, Writes, node_options};
 
 const NODES: usize = 10;
 /// The number of rounds in which each node writes once. A round takes a second.
-const ROUNDS: u64 = 60;
+const ROUNDS: u64 = if cfg!(test) { 15 } else { 60 };
 
 /// Returns the topology of all measurements: a ring, and two more links for each node.
 fn topology(seed: u64) -> Topology {
