@@ -1,8 +1,8 @@
 //! Runs the steps that a change must pass.
 //!
-//! Many tests mostly wait, and a build often uses one core, so two steps run at a time. One thread
-//! runs the foreground steps, and then joins the other thread in running the background steps. Each
-//! step is a process of its own, whose output is printed in one piece when it ends.
+//! Many tests mostly wait, and a build often uses one core, so several steps run at a time. One thread
+//! runs the foreground steps, and two others the background steps. Each step is a process of its own,
+//! whose output is printed in one piece when it ends.
 
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -40,9 +40,13 @@ pub(crate) fn run(args: &[&str]) -> Result {
     let next = || queue.lock().expect("no thread panics").next();
     let drain = || std::iter::from_fn(next).for_each(|step| runner.run(step));
     thread::scope(|scope| {
-        scope.spawn(drain);
+        scope.spawn(|| {
+            // The foreground waits for the build of the first step, so no other one may slow it.
+            next().into_iter().for_each(|step| runner.run(step));
+            scope.spawn(drain);
+            drain();
+        });
         selected(Kind::Foreground).for_each(|step| runner.run(step));
-        drain();
     });
 
     let outcomes = runner.outcomes.into_inner()?;

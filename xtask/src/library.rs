@@ -49,10 +49,12 @@ pub(crate) fn features(_: &[&str]) -> Result {
     let together = ["serde,op,persist", "serde,sim"];
     // Unlike RUSTFLAGS, `cargo rustc` denies warnings without building the dependencies again.
     let check = "cargo rustc --quiet --profile check --package rejoin --lib --no-default-features";
-    alone
-        .iter()
-        .chain(&together)
-        .try_for_each(|features| command(&format!("{check} --features {features} -- -D warnings")).run())
+    alone.iter().chain(&together).try_for_each(|features| {
+        // In the shared directory, these builds would wait for the lock that `clippy` holds.
+        command(&format!("{check} --features {features} -- -D warnings"))
+            .env("CARGO_TARGET_DIR", target("features"))
+            .run()
+    })
 }
 
 pub(crate) fn no_std(_: &[&str]) -> Result {

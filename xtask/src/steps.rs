@@ -48,7 +48,8 @@ const fn step(
     Step { usage, kind, time, about, run }
 }
 
-/// All steps. The long ones of the background come first, so that no core idles at the end.
+/// All steps. The long ones of the background come first, so that no core idles at the end. Those that share the
+/// directory of `clippy` come last.
 #[rustfmt::skip]
 pub(crate) const STEPS: &[Step] = &[
     step(Foreground, "format", "5 s", library::format, "rustfmt, in all three workspaces"),
@@ -67,10 +68,10 @@ pub(crate) const STEPS: &[Step] = &[
     step(Background, "clippy", "6 min", library::clippy, "clippy, with warnings denied"),
     step(Background, "features", "2 min", library::features, "combinations of the library's features"),
     step(Background, "msrv [node]", "40 s", release::msrv, "the library, or the node, with the minimum Rust version"),
-    step(Background, "examples", "40 s", library::examples, "the examples check their own claims"),
-    step(Background, "docs", "30 s", book::run, "rustdoc, the site of docs/, and their links"),
     step(Background, "public [update]", "40 s", library::public, "the public items are those of docs/public.txt"),
     step(Background, "no-std", "20 s", library::no_std, "a library without std links"),
+    step(Background, "docs", "30 s", book::run, "rustdoc, the site of docs/, and their links"),
+    step(Background, "examples", "40 s", library::examples, "the examples check their own claims"),
     step(Background, "deny", "10 s", release::deny, "the licences, bans and sources of dependencies"),
     step(Background, "semver", "1 min", release::semver, "the version fits the changes since the latest release"),
     step(Manual, "seeds", "2 min", fuzz::seeds, "the fuzz targets on their seeds"),
