@@ -18,12 +18,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -41,8 +41,9 @@ const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence of a client that ends a lingering close.
-const LINGER: Duration = Duration::from_secs(1);
+/// The maximum number of connections that [`linger`], and the silence that ends that.
+const MAX_LINGERING: u64 = 256;
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted, for instance because too many files are
 /// open.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -132,8 +133,7 @@ pub(crate) async fn serve(
         }
         tokio::spawn(async move {
             let task = async {
-                let mut stream = TimedStream::new(stream, TIMEOUT, visitor.clone());
-                stream.max_linger = max_wait(is_spare);
+                let stream = TimedStream::new(stream, TIMEOUT, visitor.clone());
                 let Some(tls) = tls else {
                     return answer(stream, routes, is_spare, &visitor).await;
                 };
@@ -226,23 +226,11 @@ struct TimedStream {
     visitor: Visitor,
     /// The bytes that may still be read before the authentication.
     read_quota: usize,
-    max_linger: Duration,
-    /// The time at which the output has ended.
-    closed_at: Option<Instant>,
 }
 
 impl TimedStream {
     fn new(stream: TcpStream, max_wait: Duration, visitor: Visitor) -> Self {
-        let read_quota = strangers::MAX_BYTES;
-        TimedStream {
-            stream,
-            max_wait,
-            limit: None,
-            visitor,
-            read_quota,
-            max_linger: max_wait,
-            closed_at: None,
-        }
+        TimedStream { stream, max_wait, limit: None, visitor, read_quota: strangers::MAX_BYTES }
     }
 
     /// Returns the outcome of a write of `parts`, or an error once the socket has taken nothing for too long.
@@ -309,37 +297,32 @@ impl AsyncWrite for TimedStream {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
-    /// Ends the output, and discards the input until that ends too (a lingering close). The rest of a refused upload
-    /// would reset the connection, and its client would report a broken pipe instead of the answer.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let TimedStream { stream, limit, max_linger, closed_at, .. } = &mut *self;
-        if closed_at.is_none() {
-            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
-            *limit = None;
-        }
-        let (end, mut bytes) = (*closed_at.get_or_insert_with(Instant::now) + *max_linger, [0; 8 << 10]);
-        while !is_stopping() && Instant::now() < end {
-            let mut buffer = ReadBuf::new(&mut bytes);
-            match Pin::new(&mut *stream).poll_read(context, &mut buffer) {
-                Poll::Ready(Ok(())) if !buffer.filled().is_empty() => *limit = None,
-                Poll::Ready(_) => break,
-                Poll::Pending => {
-                    return limit
-                        .get_or_insert_with(|| Box::pin(sleep(LINGER)))
-                        .as_mut()
-                        .poll(context)
-                        .map(Ok);
-                }
-            }
-        }
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_shutdown(context).map_ok(|()| linger(&self.stream))
     }
+}
+
+/// Discards the input of a closed connection until that ends (a lingering close). The rest of a refused upload would
+/// reset the connection, and its client would report a broken pipe instead of the answer.
+///
+/// This has a task and a limit of its own, so the connection's buffers and permits are free meanwhile.
+fn linger(stream: &TcpStream) {
+    static ROOM: LazyLock<Semaphore> =
+        LazyLock::new(|| Semaphore::new(MAX_LINGERING.min(file_limit() / 32) as usize));
+    let Ok(place) = ROOM.try_acquire() else { return };
+    let socket = SockRef::from(stream).try_clone().ok().filter(|socket| !is_reserved(socket));
+    let Some(Ok(mut stream)) = socket.map(|socket| TcpStream::from_std(socket.into())) else { return };
+    tokio::spawn(timeout(TIMEOUT, async move {
+        let mut bytes = vec![0; 16 << 10];
+        while let Ok(Ok(1..)) = timeout(LINGER_TIMEOUT, stream.read(&mut bytes)).await {}
+        drop(place);
+    }));
 }
 
 #[cfg(test)]
 mod tests {
     use axum::routing::get;
-    use tokio::io::AsyncReadExt;
+    use tokio::time::Instant;
 
     use super::*;
     use crate::config::Serve;
@@ -385,18 +368,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lingering_close_ends_although_the_client_stays() {
-        for (is_sending, most) in [(false, 2 * LINGER), (true, TIMEOUT + 2 * LINGER)] {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let mut stream = TimedStream::new(listener.accept().await.unwrap().0, TIMEOUT, Visitor::new());
-            let (begun, closing) = (Instant::now(), tokio::spawn(async move { stream.shutdown().await }));
-            while !closing.is_finished() {
-                _ = io::Write::write(&mut client, &b"x"[..usize::from(is_sending)]);
-                sleep(LINGER / 10).await;
-                assert!(begun.elapsed() < most);
-            }
+    async fn a_lingering_close_holds_up_nothing_and_ends_although_the_client_sends() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (stream, begun) = (listener.accept().await.unwrap().0, Instant::now());
+        TimedStream::new(stream, TIMEOUT, Visitor::new()).shutdown().await.unwrap();
+        assert!(begun.elapsed() < LINGER_TIMEOUT);
+        while io::Write::write(&mut client, b"x").is_ok() {
+            assert!(begun.elapsed() < 2 * TIMEOUT);
+            sleep(PAUSE).await;
         }
+        assert!(begun.elapsed() >= LINGER_TIMEOUT);
     }
 
     #[tokio::test]
