@@ -115,6 +115,16 @@ pub(super) fn raise_packed(bytes: &[u8], first: u16, registers: &[Register]) -> 
     bytes
 }
 
+/// Returns a copy of a [`list`] in which one register is raised.
+pub(super) fn raise_listed<T: for<'a> From<&'a [u8]>>(bytes: &[u8], (index, new): Register) -> T {
+    let mut all = SmallVec::<[[u8; 3]; 16]>::from_slice(bytes.as_chunks().0);
+    match all.binary_search_by_key(&index, |entry| listed(*entry).0) {
+        Ok(at) => all[at] = entry((index, new.max(listed(all[at]).1))),
+        Err(at) => all.insert(at, entry((index, new))),
+    }
+    all.as_flattened().into()
+}
+
 /// Returns the registers among `values` that are not 0.
 pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> {
     // A test of each register would often be mispredicted.

@@ -8,7 +8,6 @@
 use std::cmp::Ordering;
 
 use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
-use smallvec::SmallVec;
 
 use super::Blob;
 
@@ -26,11 +25,14 @@ pub(crate) enum ListPosition {
 
 impl ListPosition {
     fn new(at: i64, start: &[u8]) -> Self {
-        let mut between = SmallVec::<[u8; 16]>::from_slice(start);
-        between.extend_from_slice(&fastrand::u32(..).to_le_bytes());
+        let [mut random @ .., _, _, _] = fastrand::u64(..).to_le_bytes();
         // With a 0 at the end, there might be no room for a place right before this one.
-        between.push(fastrand::u8(1..));
-        ListPosition::of(at, &between)
+        random[4] = random[4].max(1);
+        if start.is_empty() {
+            ListPosition::Short(at, random)
+        } else {
+            ListPosition::of(at, &[start, &random].concat())
+        }
     }
 
     fn of(at: i64, between: &[u8]) -> Self {

@@ -22,8 +22,8 @@ use rejoin::{Edit, record};
 use smallvec::SmallVec;
 
 use super::hyperloglog::{
-    DENSE_BYTES, HyperLogLog, REGISTERS, Register, Run, count_of, entries, list, pack, raise, raise_packed,
-    sparse, used,
+    DENSE_BYTES, HyperLogLog, REGISTERS, Register, Run, count_of, entries, list, pack, raise, raise_listed,
+    raise_packed, sparse, used,
 };
 use super::{Blob, View};
 use crate::error::Error;
@@ -109,6 +109,11 @@ impl Registers {
 
     /// Returns one list with all of them, and with further registers.
     fn merged_first(&self, time: Ticks, new: &[Register]) -> Blob {
+        // Nearly always there is at most one version, and a single register finds its place without a sort.
+        let mut versions = self.first(time);
+        if let ([new], only, None) = (new, versions.next(), versions.next()) {
+            return raise_listed(only.map_or(&[], |list| list), *new);
+        }
         let mut all = RegisterList::from_slice(new);
         self.first(time).for_each(|list| all.extend(entries(list)));
         keep_highest(&mut all);
