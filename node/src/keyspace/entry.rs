@@ -422,7 +422,8 @@ impl<'a> View<'a> {
         let added = self.added();
         // The decimal parts may add up to an integer.
         if added.is_some_and(|added| added.has_parts()) || self.has_text_parts() {
-            return integer(&self.read()?);
+            // No integer is that long, so a large text is not copied.
+            return integer(&self.text()?.get(0..32));
         }
         let text = self.written().map_or(Some(0), |text| integer(&text.bytes))?;
         i64::try_from(i128::from(text) + added.map_or(0, |added| added.whole.get())).ok()
