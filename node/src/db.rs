@@ -8,7 +8,7 @@
 //! blocking    clients that wait for members of a key
 //! lazy_free   large removals
 //! pubsub      channels, keyspace notifications and monitors
-//! budget      the memory that requests may take
+//! budget      the memory that requests may take, and the fragmentation that a full node tolerates
 //! eviction    the keys that a cache removes to stay within the budget of its heap
 //! slowlog     slow requests
 //! strong      the strong keyspace, which has a `Db` of its own
@@ -22,6 +22,7 @@
 mod blocking;
 pub(crate) mod budget;
 mod eviction;
+mod fragmentation;
 pub(crate) mod handle;
 mod heap;
 pub(crate) mod inbox;
@@ -202,7 +203,7 @@ impl Db {
         // Eviction and removals measure the log.
         self.keys.flush_log();
         self.load_shards(false);
-        self.keys.set_memory_short(self.memory.is_half_full());
+        self.keys.set_memory_short_at(self.memory.half_full_at());
         self.keys.work(self.cluster.uptime(), false);
         // Removals add to the backlog of a transfer or a backup. They would take all room from the waiting writers.
         self.keys.pause_cleanup_if(self.waits.has_writers() && !self.keys.is_backlogged());

@@ -358,7 +358,7 @@ impl Keyspace {
             self.review_backlog(shard);
         }
         self.flush_full_delta();
-        self.pack_batch();
+        self.end_command();
     }
 
     /// Returns this node's last write to each shard that it has written since the last call.
@@ -427,7 +427,8 @@ impl Keyspace {
             if entry.is_packed() && !entry.is_flagged() {
                 return Some(NEVER);
             }
-            let view = self.unpack(key, entry).view();
+            let entry = self.unpack_or_copy(key, entry);
+            let view = entry.view();
             view.kind().map(|_| view.expires_at()).filter(|at| *at > self.now)
         })
     }

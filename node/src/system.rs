@@ -68,10 +68,20 @@ pub(crate) fn resident() -> u64 {
 
 /// Also returns the most memory that it has taken so far.
 pub(crate) fn resident_and_peak() -> [u64; 2] {
+    sizes_in_status(["VmRSS:", "VmHWM:"])
+}
+
+/// Returns the part of [`resident`] that is mapped from files: the program and its libraries.
+pub(crate) fn resident_code() -> u64 {
+    // A program in a `tmpfs` counts as shared memory.
+    sizes_in_status(["RssFile:", "RssShmem:"]).iter().sum()
+}
+
+fn sizes_in_status(names: [&str; 2]) -> [u64; 2] {
     static STATUS: OnceLock<File> = OnceLock::new();
     // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.
     let about = read_proc(&STATUS, "self/status");
-    ["VmRSS:", "VmHWM:"].map(|name| size_in(&about, name))
+    names.map(|name| size_in(&about, name))
 }
 
 /// Returns the memory of the machine, in bytes; 0 on systems other than Linux.

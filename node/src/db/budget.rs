@@ -12,13 +12,14 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use super::Db;
+use super::fragmentation::Fragmentation;
 use super::heap::HeapBudget;
 use crate::error::Error;
 use crate::jetstream::ShardCache;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::Stream;
 use crate::keyspace::entry::{Blob, View};
-use crate::system::{allocated, disable_huge_pages, resident};
+use crate::system::{allocated, disable_huge_pages, resident, resident_code};
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -165,8 +166,10 @@ pub(crate) fn size_from_samples(view: View<'_>, samples: usize) -> usize {
 #[derive(Default)]
 pub(crate) struct Memory {
     limit: Option<u64>,
-    /// True while the process takes more than the limit.
+    /// True while writes that add data are refused.
     is_full: bool,
+    /// True while they are accepted although the process exceeds the limit.
+    fills_holes: bool,
     measured: u64,
     /// The part of it that has been beyond the limit since that was set. Eviction frees it only for reuse.
     inherited: u64,
@@ -176,6 +179,7 @@ pub(crate) struct Memory {
     ahead: usize,
     /// The allocated bytes at the last measurement.
     allocated: u64,
+    fragmentation: Fragmentation,
     /// The logged bytes and events at the end of the last iteration.
     logged: [u64; 2],
     pub(super) heap: HeapBudget,
@@ -190,8 +194,19 @@ impl Memory {
         self.limit
     }
 
-    pub(super) fn is_half_full(&self) -> bool {
-        self.limit.is_some_and(|limit| self.measured > limit / 2)
+    /// Returns the allocated bytes from which on half of the limit is in use.
+    pub(super) fn half_full_at(&self) -> Option<u64> {
+        Some((self.limit? / 2).checked_sub(self.measured).map_or(0, |room| self.allocated + room))
+    }
+
+    /// Returns true if the process is further beyond its limit than fragmentation may take it.
+    pub(crate) fn is_far_over(&self) -> bool {
+        self.limit.is_some_and(|limit| self.measured > self.fragmentation.ceiling(limit))
+    }
+
+    fn has_holes(&self) -> bool {
+        self.limit.is_some_and(|limit| self.allocated < self.fragmentation.capacity(limit, resident_code()))
+            && !self.is_far_over()
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -222,6 +237,9 @@ impl Memory {
 
     fn measure(&mut self) {
         (self.measured, self.allocated) = self.limit.map_or((0, 0), |_| (resident(), allocated()));
+        self.limit.inspect(|limit| self.fragmentation.follow(*limit, self.measured, self.allocated));
+        // Fast writers would get far beyond both bounds before the next tick.
+        self.is_full |= self.fills_holes && self.limit < Some(self.measured) && !self.has_holes();
         self.inherited = self.inherited.min(self.measured.saturating_sub(self.limit.unwrap_or(0)));
         self.limit.inspect(|limit| self.heap.follow(*limit, self.measured, self.allocated));
     }
@@ -232,6 +250,7 @@ impl Db {
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
         if std::mem::replace(&mut self.memory.limit, limit) != limit {
             (self.memory.heap, self.memory.inherited) = (HeapBudget::default(), u64::MAX);
+            self.memory.fragmentation = Fragmentation::default();
         }
         if !self.is_strong() {
             let evicts = self.keys.is_cache();
@@ -243,11 +262,15 @@ impl Db {
         }
         // The new limit applies at once, and not after the next measurement.
         self.memory.measure();
-        self.memory.is_full =
-            limit.is_some_and(|limit| self.memory.measured > limit.saturating_add(self.reserve()));
+        let exceeded = limit.filter(|limit| self.memory.measured > limit.saturating_add(self.reserve()));
+        // Eviction and the closing of shards go on until pages are free.
+        let frees_pages = self.keys.is_cache() || self.cache.is_some();
+        let memory = &mut self.memory;
+        memory.fills_holes = !frees_pages && exceeded.is_some() && memory.has_holes();
+        memory.is_full = exceeded.is_some() && !memory.fills_holes;
         // The allocator returns freed memory to the system only when it frees a further segment. A
         // node that refuses writes frees none, and would stay full. The block is never touched.
-        if self.memory.is_full {
+        if exceeded.is_some() {
             let mut block = Vec::<u8>::new();
             _ = block.try_reserve_exact(SEGMENT_BYTES);
             std::hint::black_box(block);
@@ -273,7 +296,13 @@ impl Db {
         let bytes = added.saturating_add(added.saturating_sub(uncopied as u64).saturating_mul(COPIES - 1));
         // A cache makes room for a write, whatever its allocator has kept of earlier ones.
         let kept = self.memory.measured.saturating_sub(limit.max(self.memory.allocated));
-        let reusable = if self.can_evict() { self.memory.inherited.max(kept) } else { 0 };
+        let reusable = if self.can_evict() {
+            self.memory.inherited.max(kept)
+        } else if self.memory.fills_holes {
+            self.memory.inherited
+        } else {
+            0
+        };
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve() + reusable);
         let fits = |memory: &Memory| bytes <= ceiling.saturating_sub(memory.measured + memory.claimed);
         if !fits(&self.memory) {

@@ -27,12 +27,21 @@ pub(super) struct Accesses {
     clock: Cell<u64>,
     /// The hash of the key that was used last. A command may look its key up several times.
     last: Cell<u64>,
+    /// True if the further lookups of the present command are no uses.
+    pub(super) is_paused: bool,
 }
 
 impl Accesses {
     pub(super) fn new(counts_uses: bool) -> Self {
         let (hasher, clock, last) = Default::default();
-        Accesses { buckets: vec![Default::default(); 1_024], hasher, counts_uses, clock, last }
+        Accesses {
+            buckets: vec![Default::default(); 1_024],
+            hasher,
+            counts_uses,
+            clock,
+            last,
+            is_paused: false,
+        }
     }
 
     /// Grows the table until it has a slot for each key.
@@ -46,7 +55,7 @@ impl Accesses {
     /// Records a use of a key.
     pub(super) fn touch(&self, key: &[u8]) {
         let hash = self.hasher.hash_one(key);
-        if self.last.replace(hash) == hash {
+        if self.is_paused || self.last.replace(hash) == hash {
             return;
         }
         let now = self.clock.get() + 1;
@@ -55,6 +64,10 @@ impl Accesses {
         let (slot, rank) = self.find(hash);
         let rank = (rank.max(now) + bonus).min(now + MAX_BONUSES * bonus);
         slot.set(rank << TAG_BITS | tag_of(hash));
+    }
+
+    pub(super) fn end_command(&mut self) {
+        (self.last, self.is_paused) = Default::default();
     }
 
     /// Returns the rank of a key. Keys with lower ones are evicted first.

@@ -107,8 +107,24 @@ impl Keyspace {
     }
 
     /// Counts a read of a value, as a hit or a miss.
-    pub(crate) fn count_read(&mut self, is_found: bool) {
-        *(if is_found { &mut self.stats.hits } else { &mut self.stats.misses }) += 1;
+    pub(crate) fn count_read(&mut self, key: &[u8], is_found: bool) {
+        if is_found {
+            self.stats.hits += 1;
+        } else {
+            self.stats.misses += 1;
+            self.notify(b'm', "keymiss", key);
+        }
+    }
+
+    pub(crate) fn notifies_misses(&self) -> bool {
+        self.events.is_enabled(b'm')
+    }
+
+    /// Records that a copy is about to replace a value, if there is one. Redis deletes that first, so the key is new.
+    pub(super) fn notify_replacement(&mut self, key: &[u8]) {
+        if self.events.is_enabled(b'n') && self.has(key) {
+            self.notify(b'n', "new", key);
+        }
     }
 
     /// Records a notification, if its class is enabled. By default none is.

@@ -12,6 +12,8 @@ use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, expire};
 use super::expiry::{Index, Slot, TOMBSTONE, deadline_in};
+use super::murmur::murmur;
+use super::scan::draws;
 use super::{Keyspace, after};
 use crate::config::Policy;
 
@@ -44,6 +46,11 @@ impl Keyspace {
     /// Returns how often a key was used lately, if the policy counts that.
     pub(crate) fn frequency(&self, key: &[u8]) -> Option<u64> {
         self.accesses.as_ref()?.frequency(key)
+    }
+
+    /// Records no uses of keys until the [end of the command](Self::end_command).
+    pub(crate) fn ignore_uses(&mut self) {
+        self.accesses.iter_mut().for_each(|accesses| accesses.is_paused = true);
     }
 
     /// Lets the table of accesses follow the number of keys.
@@ -79,9 +86,15 @@ impl Keyspace {
         };
         let is_candidate =
             |entry| deadline_in(entry).is_some() || !self.policy.is_volatile() && is_live(entry);
-        let drawn = self.draws(selectable).take(DRAWS * samples);
+        // Keys with an expiry may be too rare to be drawn from all.
+        let drawn: &mut dyn Iterator<Item = _> = if self.policy.is_volatile() {
+            let keys = draws(self.indexes.iter().map(Index::deadlines)).take(DRAWS * samples);
+            &mut keys.filter_map(|(key, _)| Some((key, self.find(self.of(key), key)?)))
+        } else {
+            &mut self.draws(selectable).take(DRAWS * samples)
+        };
         let drawn = drawn.filter(|(key, entry)| is_candidate(entry) && may_go(key));
-        // Keys with an expiry may be too rare to be drawn.
+        // Most of the drawn keys may have to stay.
         let soonest = std::iter::once_with(|| expiring_until(NEVER, samples)).flatten();
         let rank = |key| self.accesses.as_ref().map_or(0, |accesses| accesses.rank(key));
         let mut ranked: Vec<_> = drawn
@@ -90,7 +103,9 @@ impl Keyspace {
             .take(if found.len() < n { samples } else { 0 })
             .map(|(key, entry)| ((is_live(entry), rank(key)), key, entry))
             .collect();
-        ranked.sort_unstable_by_key(|(rank, key, _)| (*rank, *key));
+        // Often only the first victims go, so their names must not decide among equal ranks.
+        let salt = fastrand::u64(..) | 1;
+        ranked.sort_by_cached_key(|(rank, key, _)| (*rank, murmur(key).wrapping_mul(salt), *key));
         ranked.dedup_by_key(|(_, key, _)| *key);
         // If there are few candidates, only the worst of these go.
         let wanted = if self.accesses.is_some() { ranked.len().div_ceil(SAMPLES) } else { n };
@@ -235,6 +250,18 @@ mod tests {
         }
         let hot = 0_u64.to_be_bytes();
         assert!(keys.has(&hot) && (0..50).all(|_| **keys.victims(1, |_| true)[0].0 != hot));
+    }
+
+    #[test]
+    fn a_random_victim_depends_neither_on_its_deadline_nor_on_its_name() {
+        let mut keys = Keyspace::new(Sharding::default());
+        keys.set_policy(Policy::VolatileRandom);
+        for n in 0..2_000_u16 {
+            let expires_at = if n < 100 { keys.now + 1_000 + u64::from(n) } else { NEVER };
+            keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], expires_at));
+        }
+        let early = (0..400).filter(|_| keys.victims(8, |_| true)[0].0[1] < 50).count();
+        assert!((130..270).contains(&early), "{early}");
     }
 
     #[test]

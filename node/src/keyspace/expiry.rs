@@ -95,6 +95,10 @@ impl Index {
         self.deadlines.get(key).copied()
     }
 
+    pub(crate) fn deadlines(&self) -> impl ExactSizeIterator<Item = (&Blob, &u64)> + Clone {
+        self.deadlines.iter()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.deadlines.len()
     }

@@ -8,6 +8,7 @@
 //! | is new, is being merged, or memory is short | with the next batch |
 //! | any other | by a sweep, which takes some milliseconds of each tick |
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 
 use rejoin::codec::{Pack, Packed};
@@ -16,6 +17,7 @@ use rejoin::kernel::{DotMap, Newtype};
 use super::Keyspace;
 use super::entry::{Added, Blob, Entry, Field};
 use super::expiry::deadline_of;
+use crate::system::allocated;
 
 /// The maximum bytes of the members of a packed value.
 const MAX_BYTES: usize = 512;
@@ -33,7 +35,8 @@ const COLLECTION_COST: usize = 32;
 #[derive(Default)]
 pub(super) struct Packing {
     batch: RefCell<Vec<Blob>>,
-    is_memory_short: bool,
+    /// The allocated bytes from which on memory is short. A single script can get there.
+    short_at: Option<u64>,
     /// True if a value was left to the sweep since the present pass has begun.
     is_due: Cell<bool>,
     /// The shard and the index of the next key, during a pass.
@@ -71,8 +74,31 @@ impl Pack for Entry {
 }
 
 impl Keyspace {
-    pub(crate) fn set_memory_short(&mut self, is_short: bool) {
-        self.packing.is_memory_short = is_short;
+    pub(crate) fn set_memory_short_at(&mut self, allocated: Option<u64>) {
+        self.packing.short_at = allocated;
+    }
+
+    fn is_memory_short(&self) -> bool {
+        self.packing.short_at.is_some_and(|bytes| allocated() >= bytes)
+    }
+
+    /// Returns what [`get`](Self::get) does, but a copy of a packed value while memory is short. Commands that visit
+    /// many keys use it, since nothing is packed again before their end.
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<Cow<'_, Entry>> {
+        self.look_up(key, |entry| {
+            Some(self.unpack_or_copy(key, entry)).filter(|it| it.view().is_live(self.now))
+        })
+    }
+
+    pub(super) fn unpack_or_copy<'a>(&self, key: &[u8], entry: &'a Packed<Entry>) -> Cow<'a, Entry> {
+        if self.is_memory_short() { entry.peek() } else { Cow::Borrowed(self.unpack(key, entry)) }
+    }
+
+    /// Ends a command. A transaction, a script or a batch may have any number of them.
+    #[inline]
+    pub(crate) fn end_command(&mut self) {
+        self.accesses.iter_mut().for_each(|accesses| accesses.end_command());
+        self.pack_batch();
     }
 
     /// Returns the entry of a key. It stays unpacked for a while.
@@ -86,7 +112,7 @@ impl Keyspace {
 
     /// Notes that a small collection, whose value began at a time, is unpacked.
     pub(super) fn pack_later(&self, key: &[u8], began: u64) {
-        if self.now < began.saturating_add(NEW_FOR) || self.packing.is_memory_short || self.is_merging() {
+        if self.now < began.saturating_add(NEW_FOR) || self.is_memory_short() || self.is_merging() {
             let mut batch = self.packing.batch.borrow_mut();
             // A queue that is emptied and filled again is new each time.
             if batch.last().is_none_or(|last| **last != *key) {
@@ -99,7 +125,7 @@ impl Keyspace {
 
     /// Packs the batch, if it is full.
     #[inline]
-    pub(super) fn pack_batch(&mut self) {
+    pub(crate) fn pack_batch(&mut self) {
         if self.packing.batch.get_mut().len() >= BATCH {
             for key in self.packing.batch.replace(Vec::with_capacity(BATCH)) {
                 self.all[self.sharding.of(&key)].pack(&key);
@@ -172,13 +198,13 @@ mod tests {
             keys.get(b"set").is_some() && keys.iter(Database::default(), keys.sharding.all()).count() == 7
         );
         assert!(keys.has(b"hash"));
-        keys.set_memory_short(true);
+        keys.set_memory_short_at(Some(0));
         assert!(keys.get(b"zset").is_some());
         assert_eq!(packed(&mut keys), ["hash", "zset"]);
         keys.pack_some();
         assert_eq!(packed(&mut keys), ["hash", "many", "set", "zset"]);
 
-        keys.set_memory_short(false);
+        keys.set_memory_short_at(None);
         keys.pop(b"list", End::Left, 1).unwrap();
         keys.pack_some();
         assert_eq!(packed(&mut keys), ["hash", "list", "many", "set", "zset"]);

@@ -57,9 +57,7 @@ impl Keyspace {
     /// Returns the number of a database's visible keys that have a deadline.
     pub(crate) fn expiring(&self, database: Database) -> usize {
         if let Some(flush) = self.flushes.get(&database) {
-            return count_in(&flush.written, |key| {
-                self.get(key).is_some_and(|it| it.view().expires_at() != NEVER)
-            });
+            return count_in(&flush.written, |key| self.expires_at(key).is_some_and(|at| at != NEVER));
         }
         self.indexes.iter().map(|index| index.expiring(database, self.now)).sum()
     }
@@ -108,18 +106,25 @@ impl Keyspace {
         (first..total).chain(0..first).filter_map(nth).find(|key| !self.is_hidden(key))
     }
 
-    /// Draws from some entries of each shard, without an end unless there are none. All are equally likely.
+    /// [Draws](draws) from some entries of each shard.
     pub(super) fn draws<'a, I: ExactSizeIterator + Clone>(
         &'a self,
         entries: impl Fn(&'a Keys) -> I,
     ) -> impl Iterator<Item = I::Item> {
-        let shards: SmallVec<[I; 1]> = self.all.iter().map(|shard| entries(shard)).collect();
-        let total: usize = shards.iter().map(I::len).sum();
-        std::iter::from_fn(move || {
-            let (shard, at) = locate(shards.iter().map(I::len), fastrand::usize(..total.max(1)))?;
-            shards[shard].clone().nth(at)
-        })
+        draws(self.all.iter().map(move |shard| entries(shard)))
     }
+}
+
+/// Draws from the items of all shards, without an end unless there are none. All are equally likely.
+pub(super) fn draws<I: ExactSizeIterator + Clone>(
+    shards: impl Iterator<Item = I>,
+) -> impl Iterator<Item = I::Item> {
+    let shards: SmallVec<[I; 1]> = shards.collect();
+    let total: usize = shards.iter().map(I::len).sum();
+    std::iter::from_fn(move || {
+        let (shard, at) = locate(shards.iter().map(I::len), fastrand::usize(..total.max(1)))?;
+        shards[shard].clone().nth(at)
+    })
 }
 
 /// Returns the shard that has the `n`th of all keys, and the number of that key there.

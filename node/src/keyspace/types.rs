@@ -101,7 +101,13 @@ impl Keyspace {
         };
         let copies: Vec<_> = copies(one, other).chain(copies(other, one)).collect();
         [one, other].into_iter().for_each(|database| self.clear(database, self.sharding.all()));
-        copies.iter().for_each(|(key, entry)| self.put_copy(key, entry));
+        let notifications = self.events.pending.len();
+        for (key, entry) in copies {
+            self.put_copy(&key, &entry);
+            self.pack_batch();
+        }
+        // As in Redis, no key counts as new.
+        self.events.pending.truncate(notifications);
     }
 
     /// Writes to a key without changing its expiry. The expiry is written again beside the value:
@@ -176,6 +182,7 @@ impl Keyspace {
 
     fn put_copy(&mut self, key: &[u8], from: &Entry) {
         self.begin_rewrite(key);
+        self.notify_replacement(key);
         self.replace(key, |entry| copy(entry, from));
         self.signal_ready(key);
     }
@@ -189,6 +196,7 @@ impl Keyspace {
     }
 
     fn put_value(&mut self, key: &[u8], value: Value, expires_at: u64) {
+        self.notify_replacement(key);
         self.replace(key, |entry| {
             if let Value::Text(text) = value {
                 return set(entry, StringValue::new(text, expires_at));

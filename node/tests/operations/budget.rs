@@ -58,6 +58,41 @@ fn a_long_answer_arrives_and_leaves_the_node_writable() {
 }
 
 #[test]
+fn a_full_node_takes_writes_again_after_scattered_deletions() {
+    let data = Data::new("holes");
+    let (node, _, mut client) = limited(&data);
+    let fill = |client: &mut Redis, prefix: &str| {
+        let value = "x".repeat(8_000);
+        let is_refused = |n| {
+            // The node checks its limit at each tick.
+            std::thread::sleep(std::time::Duration::from_micros(300));
+            client.ask(&format!("SET {prefix}{n} {value}")) != "+OK"
+        };
+        (0..20_000).position(is_refused).unwrap()
+    };
+    assert_eq!(["SET lock me", "SADD todo a"].map(|command| client.ask(command)), ["+OK", ":1"]);
+    let count = fill(&mut client, "old");
+    for command in [
+        "GETEX lock EX 99",
+        "PERSIST lock",
+        "DELIFEQ lock me",
+        "SMOVE todo done a",
+        "RENAME done old",
+        "MOVE old 1",
+    ] {
+        assert!(!client.ask(command).starts_with('-'), "{command}");
+    }
+    // No page of the allocator becomes empty.
+    (0..count).step_by(2).for_each(|n| assert_eq!(client.ask(&format!("DEL old{n}")), ":1"));
+    assert!((0..50).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        client.ask("SET a 1") == "+OK"
+    }));
+    let added = fill(&mut client, "new");
+    assert!(added > count / 4 && peak(&node) < 120, "{added} after {count}, {} MiB", peak(&node));
+}
+
+#[test]
 fn restore_exhausts_memory() {
     let data = Data::new("restore");
     let (node, _, mut client) = limited(&data);

@@ -278,7 +278,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
-        db.keys.count_read(db.keys.has(&key));
+        db.keys.count_read(&key, db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
         let texts = entry.text.get().map_or(0, |texts| texts.inner().len());

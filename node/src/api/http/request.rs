@@ -223,8 +223,11 @@ pub(super) fn execute(
     // A read that finds no memory must not stop the writes after it.
     db.stats.commands += requests.len() as u64;
     let is_alone = requests.len() == 1;
-    let outcomes: Vec<_> =
-        requests.iter().map(|request| request.run(&mut db.keys, is_alone, lease)).collect();
+    let mut outcomes = Vec::with_capacity(requests.len());
+    for request in requests {
+        outcomes.push(request.run(&mut db.keys, is_alone, lease));
+        db.keys.end_command();
+    }
     let has_writes = requests.iter().any(|request| request.act.is_write());
     outcomes.into_iter().collect::<Result<_, _>>().map_err(|error| {
         if !has_writes || !lease.is_short() {
@@ -262,7 +265,8 @@ impl Checked<'_> {
         if let Some(value) = self.values.get(key) {
             return value.clone();
         }
-        let view = self.db.keys.get(key)?.view();
+        let entry = self.db.keys.peek(key)?;
+        let view = entry.view();
         let text = view.read().map(|text| Found::text(&text));
         text.or_else(|| view.kind().map(Found::Other))
     }
@@ -299,7 +303,7 @@ impl Checked<'_> {
     fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
-        let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.view().is_plain());
+        let is_plain = self.db.keys.peek(key).is_none_or(|entry| entry.view().is_plain());
         if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }
@@ -416,7 +420,7 @@ impl Request {
     /// Returns the JSON for a read; `None` if the lease cannot cover it.
     fn read(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
         let (key, part) = (&*self.key, &*self.part);
-        keys.count_read(keys.has(key));
+        keys.count_read(key, keys.has(key));
         let mut fits = |bytes| lease.add(bytes).is_ok();
         let quote = |text: &[u8]| fits(quoted_len(text)).then(|| quoted(text));
         let null = || Some(String::from("null"));

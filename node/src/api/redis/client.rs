@@ -203,6 +203,7 @@ impl Watched {
                 Some(_) => Seen::Large(keys.changes_mut().watch(key)),
             };
             self.keys.insert(key.clone(), seen);
+            keys.pack_batch();
         }
         Ok(())
     }
@@ -216,7 +217,7 @@ impl Watched {
     }
 
     pub(super) fn is_unchanged(&self, keys: &Keyspace) -> bool {
-        let is_same = |(key, seen): (&Blob, &Seen)| match (seen, keys.get(key)) {
+        let is_same = |(key, seen): (&Blob, &Seen)| match (seen, keys.peek(key)) {
             (Seen::Small(watch, digest), Some(entry)) => match watch.end() {
                 None => true,
                 // The token would be the same again after a push and a pop.
@@ -235,7 +236,9 @@ fn is_small(view: View<'_>) -> bool {
     const MAX_FACTS: usize = 32;
     const MAX_BYTES: usize = 32 << 10;
 
-    view.len() <= MAX_FACTS
+    // The length of a stream takes a step for each group.
+    view.stream_parts().is_none_or(|stream| stream.groups.len() <= MAX_FACTS)
+        && view.len() <= MAX_FACTS
         && view.increments(None).map(Added::len).sum::<usize>() <= MAX_FACTS
         && size_of_value(view) <= MAX_BYTES
 }

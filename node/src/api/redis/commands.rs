@@ -57,9 +57,11 @@ use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
+use crate::db::budget::Lease;
 use crate::error::Error;
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::decimal::{float, integer};
+use crate::system::allocated;
 
 /// The result of a command. Its answer is in the reply, unless it has failed.
 pub(super) type Outcome<T = ()> = Result<T, ErrorReply>;
@@ -68,6 +70,8 @@ pub(super) const SYNTAX: &str = "ERR syntax error";
 pub(super) const NO_KEY: &str = "ERR no such key";
 pub(super) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 const OUT_OF_RANGE: &str = "ERR value is out of range, must be positive";
+/// The number of small values that a command unpacks without a lease: about a megabyte.
+const MAX_UNLEASED_KEYS: usize = 1_000;
 
 /// Arguments of a request.
 pub(super) type Args<'a> = &'a [&'a [u8]];
@@ -257,11 +261,15 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     let timer = call.clients.statistics.begin(command.name);
     call.db.keys.take_lookup();
     call.db.keys.coalesce(command.writes_little(call.args));
+    if command.has(Flags::NO_TOUCH) {
+        call.db.keys.ignore_uses();
+    }
     let outcome = call.execute(command);
     call.db.keys.coalesce(false);
-    if command.kind == Kind::Read {
+    if command.kind == Kind::Read && !command.has(Flags::NO_STATS) && outcome.is_ok() {
         count_reads(call, command);
     }
+    call.db.keys.end_command();
     call.clients.statistics.end(command.name, timer, outcome.as_ref().err().map(|error| &**error));
     call.observe(command);
     outcome
@@ -280,10 +288,13 @@ fn finish_own_overwriting(db: &mut Db, command: &Command, args: Args<'_>) {
 /// Counts each key of a command as a hit or a miss.
 fn count_reads(call: &mut Call<'_>, command: &Command) {
     let keys = &mut call.db.keys;
+    keys.ignore_uses();
     // Most commands have looked up their only key.
-    match keys.take_lookup().filter(|_| command.keys == ONE) {
-        Some(is_found) => keys.count_read(is_found),
-        None => command.key_positions(call.args).for_each(|at| keys.count_read(keys.has(call.args[at]))),
+    match keys.take_lookup().filter(|_| command.keys == ONE || command.keys == ALL && call.args.len() == 2) {
+        Some(is_found) => keys.count_read(call.args[1], is_found),
+        None => command
+            .key_positions(call.args)
+            .for_each(|at| keys.count_read(call.args[at], keys.has(call.args[at]))),
     }
 }
 
@@ -291,7 +302,7 @@ fn count_reads(call: &mut Call<'_>, command: &Command) {
 fn may_run(db: &Db, command: &Command, subcommand: Option<&impl AsRef<[u8]>>) -> Result<(), Error> {
     let is_get =
         command.has(Flags::GETS) && subcommand.is_some_and(|it| it.as_ref().eq_ignore_ascii_case(b"get"));
-    if command.kind == Kind::Write && !is_get { db.admit_write(command.adds_data()) } else { Ok(()) }
+    if command.kind == Kind::Write && !is_get { db.admit_write(command.needs_room(db)) } else { Ok(()) }
 }
 
 /// Returns true if a request would reset a counter or an expired value before the node has caught up.
@@ -366,6 +377,20 @@ impl Call<'_> {
 
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
         self.db.keys.get(key).map(|entry| entry.view())
+    }
+
+    /// Unpacks the values that a command needs at the same time, if they are many. Returns the lease for that memory.
+    fn unpack_all(&self, keys: Args<'_>, has_type: fn(View<'_>) -> bool) -> Outcome<Lease> {
+        let (before, mut lease) = (allocated(), Lease::default());
+        for key in keys.iter().take_while(|_| keys.len() > MAX_UNLEASED_KEYS) {
+            if !self.view(key).is_none_or(has_type) {
+                return Err(Error::WrongType.into());
+            }
+            if !lease.cover(allocated().saturating_sub(before) as usize) {
+                return Err(Error::RequestTooLarge.into());
+            }
+        }
+        Ok(lease)
     }
 
     /// Returns the error for a write that would reset a key too early. `TRYAGAIN` would make a client repeat the

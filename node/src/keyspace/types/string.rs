@@ -84,9 +84,16 @@ impl Keyspace {
 
     /// Writes bytes into a string, or into a new one. The caller has checked its type and its new length.
     pub(crate) fn patch_string(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) {
+        // Equal bits are written too, since they must win over a concurrent write. Redis announces only a change.
+        let has_bytes = |old: Text<'_>| patches.iter().all(|(at, new)| old.get(*at..at + new.len()) == *new);
+        let is_silent = self.events.is_enabled(b'$')
+            && event == "setbit"
+            && self.string(key).ok().flatten().is_some_and(has_bytes);
         self.begin_rewrite(key);
         self.write(key, |entry| patch(entry, patches));
-        self.notify(b'$', event, key);
+        if !is_silent {
+            self.notify(b'$', event, key);
+        }
     }
 
     /// Replaces a string by one that was made from it. The expiry stays.

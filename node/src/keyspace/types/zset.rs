@@ -143,7 +143,9 @@ impl Keyspace {
         if old.is_none() {
             self.signal_ready(key);
         }
-        self.notify(b'z', "zincr", key);
+        if score != old {
+            self.notify(b'z', "zincr", key);
+        }
         Ok(score)
     }
 
@@ -174,8 +176,9 @@ impl Keyspace {
             return self.store_nothing(key);
         }
         self.store(key, move |keys, key| {
-            keys.remove(key);
-            keys.update_sorted(key, |sorted| Sorted::fill(sorted, rows));
+            keys.replace(key, |entry| {
+                entry.more.edit(|more| more.sorted.edit(|sorted| Sorted::fill(sorted, rows)))
+            });
             keys.signal_ready(key);
             keys.notify(b'z', event, key);
         });

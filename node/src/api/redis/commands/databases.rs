@@ -17,6 +17,7 @@ use crate::keyspace::sharding::Sharding;
 pub(super) const COMMANDS: &[Command] = &[
     other("select", 2, select).with(Flags::SELECT),
     write("move", 3, ONE, move_key)
+        .with(Flags::MOVES)
         .shards(|sharding, args| shards(sharding, args[1], args[1], &args[2..]))
         .grows(Growth::Copy),
     write("copy", -3, TWO, copy)

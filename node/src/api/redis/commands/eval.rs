@@ -31,8 +31,12 @@ pub(super) const COMMANDS: &[Command] = &[
     write("evalsha", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Hash, false))
         .with(Flags::SCRIPT)
         .with(Flags::FREES),
-    read("eval_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Source, true)).with(Flags::SCRIPT),
-    read("evalsha_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Hash, true)).with(Flags::SCRIPT),
+    read("eval_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Source, true))
+        .with(Flags::SCRIPT)
+        .with(Flags::NO_STATS),
+    read("evalsha_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Hash, true))
+        .with(Flags::SCRIPT)
+        .with(Flags::NO_STATS),
     other("script", -2, script).subcommands(subcommands::SCRIPT).with(Flags::SCRIPT),
     other("function", -2, function),
     other("fcall", -3, |_| Err(NO_FUNCTIONS.into())),
@@ -237,14 +241,14 @@ impl<'a, 'b> Host<'a, 'b> {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         if command.is_write() {
-            self.call.db.admit_write(command.adds_data() && !self.is_admitted)?;
+            self.call.db.admit_write(command.needs_room(self.call.db) && !self.is_admitted)?;
         }
         // A script can pass one long string many times. The parser has this limit for clients.
         let bytes = args.iter().fold(0, |sum: usize, word| sum.saturating_add(word.len()));
         if bytes > MAX_STRING_BYTES {
             return Err(Error::RequestTooLarge.into());
         }
-        if has_effect || !self.call.db.pubsub.monitors.is_empty() {
+        if has_effect || !self.call.db.pubsub.monitors.is_empty() || self.call.db.keys.notifies_misses() {
             // A claim has the overhead already, and is corrected by a measurement.
             let Db { memory, pubsub, .. } = &*self.call.db;
             let is_claimed = command.adds_data() && memory.limit().is_some() && pubsub.monitors.is_empty();

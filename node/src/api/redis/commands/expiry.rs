@@ -18,11 +18,11 @@ pub(super) const COMMANDS: &[Command] = &[
     write("pexpireat", -3, ONE, |call| expire_in(call, Unit::MillisAt))
         .with(Flags::FREES)
         .resets(Resets::Deadline(|args, now| Unit::MillisAt.has_passed(args[2], now))),
-    write("persist", 2, ONE, persist).resets(Resets::Nothing),
-    read("ttl", 2, ONE, |call| time(call, Unit::Seconds)),
-    read("pttl", 2, ONE, |call| time(call, Unit::Millis)),
-    read("expiretime", 2, ONE, |call| time(call, Unit::SecondsAt)),
-    read("pexpiretime", 2, ONE, |call| time(call, Unit::MillisAt)),
+    write("persist", 2, ONE, persist).with(Flags::FREES).resets(Resets::Nothing),
+    read("ttl", 2, ONE, |call| time(call, Unit::Seconds)).with(Flags::NO_TOUCH),
+    read("pttl", 2, ONE, |call| time(call, Unit::Millis)).with(Flags::NO_TOUCH),
+    read("expiretime", 2, ONE, |call| time(call, Unit::SecondsAt)).with(Flags::NO_TOUCH),
+    read("pexpiretime", 2, ONE, |call| time(call, Unit::MillisAt)).with(Flags::NO_TOUCH),
 ];
 
 /// The unit of a time, which counts from now or from the Unix epoch.

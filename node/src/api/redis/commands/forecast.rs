@@ -14,7 +14,10 @@ use crate::keyspace::entry::pages::{MAX_STRING_BYTES, rewritten_bytes};
 /// Returns the bytes that some requests write at most. Only `SORT` and the moves of items can write more.
 pub(super) fn written_bytes(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> usize {
     let mut forecast = Forecast { depth: requests.len(), ..Forecast::default() };
-    let bytes = requests.iter().map(|request| forecast.add(call, &borrowed(request)));
+    let bytes = requests.iter().map(|request| {
+        call.db.keys.pack_batch();
+        forecast.add(call, &borrowed(request))
+    });
     bytes.fold(0, usize::saturating_add)
 }
 
@@ -64,7 +67,7 @@ impl<'a> Forecast<'a> {
             Growth::FirstSource => (first, self.sizes(shards, &keys).next().unwrap_or(0)),
             Growth::Smallest => {
                 // Each source is a bound, so a large one need not be measured.
-                let len = |key: &&&[u8]| shards.get(key).map_or(0, |entry| entry.view().len());
+                let len = |key: &&&[u8]| shards.peek(key).map_or(0, |entry| entry.view().len());
                 (first, keys[1..].iter().min_by_key(len).map_or(0, |key| self.size(shards, key)))
             }
             Growth::Found(size) => {
@@ -116,7 +119,7 @@ impl<'a> Forecast<'a> {
     }
 
     fn stored(&mut self, shards: &Keyspace, key: &'a [u8]) -> usize {
-        let measure = || shards.get(key).map_or(0, |entry| size_of_value(entry.view()));
+        let measure = || shards.peek(key).map_or(0, |entry| size_of_value(entry.view()));
         *self.stored.entry(key).or_insert_with(measure)
     }
 

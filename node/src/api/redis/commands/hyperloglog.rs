@@ -16,10 +16,11 @@ fn add(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-fn union(call: &Call<'_>, keys: Args<'_>) -> Outcome<HyperLogLog> {
+fn union(call: &mut Call<'_>, keys: Args<'_>) -> Outcome<HyperLogLog> {
     let mut union = HyperLogLog::default();
     for key in keys {
         call.db.keys.sketch(key)?.iter().for_each(|sketch| sketch.add_to(&mut union));
+        call.db.keys.pack_batch();
     }
     Ok(union)
 }

@@ -42,7 +42,10 @@ pub(super) const COMMANDS: &[Command] = &[
     other("wait", 3, |call| wait(call, call.args[1], call.args[2], None)),
     other("waitaof", 4, wait_for_disks),
     other("rejoin.consistency", -1, consistency),
-    read("memory", -2, (2, 2, 1), memory).subcommands(subcommands::MEMORY),
+    read("memory", -2, (2, 2, 1), memory)
+        .subcommands(subcommands::MEMORY)
+        .with(Flags::NO_TOUCH)
+        .with(Flags::NO_STATS),
     read("lolwut", -1, NONE, |call| {
         call.reply.text("Two nodes write, and both are right.\n");
         Ok(())

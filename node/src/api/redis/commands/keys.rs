@@ -12,15 +12,18 @@ use crate::keyspace::entry::{Entry, Kind};
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL, delete).with(Flags::FREES).splits(Split::Count).resets(DELETES),
     write("unlink", -2, ALL, delete).with(Flags::FREES).splits(Split::Count).resets(DELETES),
-    read("exists", -2, ALL, count).with(Flags::QUICK).splits(Split::Count),
+    read("exists", -2, ALL, count).with(Flags::QUICK).with(Flags::NO_TOUCH).splits(Split::Count),
     read("touch", -2, ALL, count).splits(Split::Count),
-    read("type", 2, ONE, kind),
+    read("type", 2, ONE, kind).with(Flags::NO_TOUCH),
     read("keys", 2, NONE, keys).global(Split::ListAll),
     read("randomkey", 1, NONE, random).global(Split::Any),
     read("dbsize", 1, NONE, len).global(Split::CountAll),
-    write("rename", 3, TWO, |call| rename(call, true)).grows(Growth::Copy),
-    write("renamenx", 3, TWO, |call| rename(call, false)).grows(Growth::Copy),
-    read("object", -2, (2, 2, 1), object).subcommands(subcommands::OBJECT),
+    write("rename", 3, TWO, |call| rename(call, true)).with(Flags::MOVES).grows(Growth::Copy),
+    write("renamenx", 3, TWO, |call| rename(call, false)).with(Flags::MOVES).grows(Growth::Copy),
+    read("object", -2, (2, 2, 1), object)
+        .subcommands(subcommands::OBJECT)
+        .with(Flags::NO_TOUCH)
+        .with(Flags::NO_STATS),
 ];
 
 impl Call<'_> {

@@ -17,7 +17,7 @@ use rejoin::kernel::{DotMap, Newtype};
 pub(crate) use self::cursors::Cursors;
 use self::cursors::{Cursor, portable};
 use super::sets::sort_integers;
-use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
+use super::{Call, Command, Flags, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
 use crate::api::redis::lua::Deadline;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
@@ -31,6 +31,7 @@ use crate::keyspace::{Position, after};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("scan", -2, NONE, scan)
+        .with(Flags::NO_TOUCH)
         .shards(|sharding, args| ShardList::from_elem(shard_of_cursor(sharding, args[1]), 1)),
     read("sscan", -3, ONE, |call| {
         scan_members(call, |db, key, page| {
@@ -210,8 +211,9 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     }
     // Keys of other types count as well, so a page takes a bounded time.
     if let Some(kind) = &page.kind {
-        let is_wanted =
-            |key: &Blob| db.keys.get(key).and_then(|entry| entry.view().kind()).map(Kind::name) == Some(kind);
+        let is_wanted = |key: &Blob| {
+            db.keys.peek(key).and_then(|entry| entry.view().kind()).map(Kind::name) == Some(kind)
+        };
         found.retain(is_wanted);
     }
     // At the beginning of a shard there is no last key, and 0 stands for its number.

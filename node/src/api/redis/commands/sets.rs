@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[
     read("smembers", 2, ONE, members),
     read("srandmember", -2, ONE, any),
     write("spop", -2, ONE, pop).with(Flags::FREES),
-    write("smove", 4, TWO, move_),
+    write("smove", 4, TWO, move_).with(Flags::MOVES),
     read("sinter", -2, ALL, |call| combine(call, Combined::Intersection)),
     read("sunion", -2, ALL, |call| combine(call, Combined::Union)),
     read("sdiff", -2, ALL, |call| combine(call, Combined::Difference)),
@@ -146,6 +146,7 @@ pub(super) enum Combined {
 
 /// Combines the sets of some keys. An intersection stops after `max` members.
 fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outcome<Vec<Blob>> {
+    let _lease = call.unpack_all(keys, |view| view.set().is_some())?;
     // Apart from the first key, a repeated one does not change the result.
     let mut seen = BTreeSet::new();
     let keys = keys.iter().enumerate().filter(|(at, key)| *at == 0 || seen.insert(**key));

@@ -12,7 +12,7 @@ use crate::db::request::ShardList;
 use crate::error::Error;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::decimal::float;
-use crate::keyspace::entry::{Blob, Field};
+use crate::keyspace::entry::{Blob, Entry, Field};
 use crate::keyspace::sharding::Sharding;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -100,19 +100,23 @@ fn look_up<'a>(
     let (before, after) = (&pattern[..star], &pattern[star + 1..]);
     // As in Redis, an arrow at the end of the pattern is a part of the key.
     let arrow = after.windows(2).position(|pair| pair == b"->").filter(|at| at + 2 < after.len());
-    match arrow {
-        Some(arrow) => {
-            let key = [before, member, &after[..arrow]].concat();
-            let hash = call.db.keys.hash(&database.key(&key)).ok()??;
-            hash.get(&after[arrow + 2..]).map(Field::read)
-        }
-        None => call.db.keys.text(&database.key(&[before, member, after].concat())).ok()?,
+    let name = [before, member, &after[..arrow.unwrap_or(after.len())]].concat();
+    let field = arrow.map(|arrow| &after[arrow + 2..]);
+    match call.db.keys.peek(&database.key(&name))? {
+        Cow::Borrowed(entry) => text_in(entry, field),
+        Cow::Owned(entry) => text_in(&entry, field).map(|text| text.into_owned().into()),
     }
+}
+
+fn text_in<'a>(entry: &'a Entry, field: Option<&[u8]>) -> Option<Cow<'a, [u8]>> {
+    field.map_or_else(|| entry.view().read(), |field| entry.view().hash()?.get(field).map(Field::read))
 }
 
 fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
     let options = Options::read(call.args, may_store)?;
     let (rows, lease) = rows(call, call.args[1], &options)?;
+    // The last lookup may have been that of a pattern, and says nothing about the key.
+    call.db.keys.take_lookup();
     if let Some(to) = options.store {
         call.db.claim(|_| lease.added())?;
         let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();
@@ -175,7 +179,7 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
         let (mut weights, mut copies) = (Vec::with_capacity(members.len()), Lease::default());
         for member in &members {
             let weight = look_up(call, database, options.by.unwrap_or(b"#"), member);
-            // A text with changed pages is read as a copy, and many members can name the same one.
+            // A packed value and a text with changed pages are read as copies, and many members can name the same one.
             copies.add(if let Some(Cow::Owned(copy)) = &weight { copy.len() } else { 0 })?;
             weights.push(weight);
         }

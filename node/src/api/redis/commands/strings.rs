@@ -19,8 +19,8 @@ pub(super) const COMMANDS: &[Command] = &[
     write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)).resets(OVERWRITES),
     write("getset", 3, ONE, get_set).resets(OVERWRITES),
     write("getdel", 2, ONE, get_delete).with(Flags::FREES).resets(DELETES),
-    write("getex", -2, ONE, get_and_expire).resets(Resets::Deadline(getex_has_passed)),
-    write("delifeq", 3, ONE, delete_if_equal),
+    write("getex", -2, ONE, get_and_expire).with(Flags::FREES).resets(Resets::Deadline(getex_has_passed)),
+    write("delifeq", 3, ONE, delete_if_equal).with(Flags::FREES),
     read("mget", -2, ALL, get_many).splits(Split::Values),
     write("mset", -3, (1, -1, 2), set_many).resets(OVERWRITES).splits(Split::Pairs).grows(Growth::Pairs),
     write("msetnx", -3, (1, -1, 2), set_many_new).resets(ADDS).grows(Growth::Pairs),
@@ -59,6 +59,13 @@ impl Call<'_> {
         self.db.claim(|_| rewritten_bytes(len, self.args.len()))?;
         self.db.keys.patch_string(key, patches, event);
         Ok(len)
+    }
+
+    /// Returns the string that a write answers with, and counts it as a read.
+    fn old_text(&mut self, key: &[u8]) -> Outcome<Option<Vec<u8>>> {
+        let old = self.db.keys.text(key)?.map(std::borrow::Cow::into_owned);
+        self.db.keys.count_read(key, old.is_some());
+        Ok(old)
     }
 
     /// Returns the length of a string; 0 if there is none.
@@ -117,6 +124,9 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     // Both conditions hold only on this node: see `docs/redis.md`.
     let is_set = if_present.is_none_or(|is_present| is_present == view.is_some())
         && if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
+    if returns_old {
+        call.db.keys.count_read(key, old.is_some());
+    }
     if is_set && keeps {
         call.db.keys.rewrite_string(key, text.into(), "set");
     } else if is_set {
@@ -148,14 +158,14 @@ fn set_for(call: &mut Call<'_>, unit: Unit) -> Outcome {
 }
 
 fn get_set(call: &mut Call<'_>) -> Outcome {
-    let old = call.db.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    let old = call.old_text(call.args[1])?;
     call.put(call.args[1], call.args[2], NEVER);
     call.reply.maybe(old.as_deref());
     Ok(())
 }
 
 fn get_delete(call: &mut Call<'_>) -> Outcome {
-    let old = call.db.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    let old = call.old_text(call.args[1])?;
     if old.is_some() {
         call.db.keys.delete(call.args[1]);
     }
@@ -165,11 +175,12 @@ fn get_delete(call: &mut Call<'_>) -> Outcome {
 
 fn get_and_expire(call: &mut Call<'_>) -> Outcome {
     let key = call.args[1];
-    let old = call.db.keys.text(key)?.map(std::borrow::Cow::into_owned);
+    let old = call.old_text(key)?;
     // As in Redis, a wrong time is no error for a missing key.
     let expires_at = options(call, 2);
     if (old.is_some() || expires_at.as_ref().is_err_and(|error| &**error == SYNTAX))
         && let Some(expires_at) = expires_at?
+        && (expires_at != NEVER || call.db.keys.expires_at(key) != Some(NEVER))
     {
         call.expire(key, expires_at);
     }
@@ -192,7 +203,8 @@ fn get_many(call: &mut Call<'_>) -> Outcome {
             break;
         }
         // As in Redis, a value of another type counts as missing.
-        let text = call.db.keys.get(key).and_then(|entry| entry.view().read());
+        let entry = call.db.keys.peek(key);
+        let text = entry.as_ref().and_then(|entry| entry.view().read());
         call.reply.maybe(text.as_deref());
     }
     Ok(())

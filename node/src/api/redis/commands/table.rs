@@ -57,11 +57,17 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Flags(u16);
+pub(crate) struct Flags(u32);
 
 impl Flags {
     /// A write that frees memory. It is executed when the memory is full.
     pub(super) const FREES: Flags = Flags(1);
+    /// A write that frees about as much as it adds. It is executed then too, but claims the memory for its copy.
+    pub(super) const MOVES: Flags = Flags(1 << 16);
+    /// Only inspects its keys, which is no use for LRU and LFU.
+    pub(super) const NO_TOUCH: Flags = Flags(1 << 17);
+    /// A read whose keys count neither as hits nor as misses.
+    pub(super) const NO_STATS: Flags = Flags(1 << 18);
     /// Allowed before the password.
     pub(super) const NO_AUTH: Flags = Flags(1 << 1);
     /// Allowed for clients that only listen to messages.
@@ -272,6 +278,12 @@ impl Command {
 
     pub(super) fn adds_data(&self) -> bool {
         self.kind == Kind::Write && !self.has(Flags::FREES)
+    }
+
+    /// Returns true if a full node refuses the command.
+    pub(super) fn needs_room(&self, db: &Db) -> bool {
+        // Each move may lead to a longer name.
+        self.adds_data() && (!self.has(Flags::MOVES) || db.memory.is_far_over())
     }
 
     /// Returns the memory that a removal or an expiry takes until the end of its request. Unlike other writes, these

@@ -5,6 +5,7 @@ mod estimates;
 // Only debug builds count visits.
 #[cfg(debug_assertions)]
 mod growth;
+mod memory;
 mod streams;
 mod trims;
 

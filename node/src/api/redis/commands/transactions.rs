@@ -10,9 +10,9 @@ use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
     control("multi", 1, multi),
-    control("exec", 1, exec).with(Flags::EXEC),
+    control("exec", 1, exec).with(Flags::EXEC).with(Flags::NO_TOUCH),
     control("discard", 1, discard),
-    control("watch", -2, watch).keys(ALL),
+    control("watch", -2, watch).keys(ALL).with(Flags::NO_TOUCH),
     other("unwatch", 1, unwatch),
 ];
 
@@ -74,6 +74,8 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         let bytes = forecast::written_bytes(call, &transaction.requests);
         call.db.claim_ahead(bytes).map_err(abort)?;
     }
+    // The checks were no uses of their keys, but the requests are.
+    call.db.keys.end_command();
     call.reply.list(transaction.requests.len());
     call.session.is_in_transaction = true;
     for request in &transaction.requests {

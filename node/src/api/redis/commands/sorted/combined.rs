@@ -12,7 +12,7 @@ use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, who
 use crate::api::redis::lua::STOPPED;
 use crate::error::Error;
 use crate::keyspace::entry::decimal::float;
-use crate::keyspace::entry::{Blob, Field};
+use crate::keyspace::entry::{Blob, Field, View};
 use crate::keyspace::ranks::Row;
 
 #[derive(Clone, Copy, Default)]
@@ -43,6 +43,10 @@ fn keys<'a>(call: &Call<'a>, at: usize) -> Outcome<(Args<'a>, Args<'a>)> {
     let rest = &call.args[at + 1..];
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len()).ok_or(SYNTAX)?;
     Ok(rest.split_at(count))
+}
+
+fn is_source(view: View<'_>) -> bool {
+    view.sorted().is_some() || view.set().is_some()
 }
 
 /// The value of a key, with its weight. A missing key has neither kind of set.
@@ -120,6 +124,7 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
             _ => return Err(SYNTAX.into()),
         }
     }
+    let _lease = call.unpack_all(keys, is_source)?;
     let sets = keys.iter().zip(weights).map(|(key, weight)| Source::of(call, key, weight));
     let mut sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
     if how != Combined::Difference {
@@ -178,7 +183,7 @@ pub(super) fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> 
 
 pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     let (keys, options) = keys(call, 1)?;
-    let max = limit_option(options)?;
+    let (max, _lease) = (limit_option(options)?, call.unpack_all(keys, is_source)?);
     // A request can name a large set many times.
     let sets = BTreeSet::from_iter(keys).into_iter().map(|key| Source::of(call, key, 1.0));
     let mut sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;

@@ -1,6 +1,7 @@
 //! Answers at the edges of what commands accept, and the counters of `INFO`.
 
 use super::Node;
+use crate::api::redis::client::Silence;
 
 #[test]
 fn edge_cases_are_answered_as_in_redis() {
@@ -147,5 +148,29 @@ fn a_watch_ends_exactly_if_a_reader_could_see_a_change() {
         if is_remote { &mut other } else { &mut node }.run(change);
         node.receive(&other);
         assert_eq!(node.ask("MULTI; PING; EXEC"), answer, "{before}, then {change}");
+    }
+}
+
+#[test]
+fn notifications_at_the_edges_are_those_of_redis() {
+    for (before, commands, events) in [
+        ("SET k 1", "GET none; MGET k none; TTL none", "keymiss keymiss keymiss"),
+        ("PING", "OBJECT ENCODING none; MEMORY USAGE none; EVAL_RO return 1 none; DEL none", ""),
+        ("PING", "GETEX k; GETDEL k; GETSET k 1", "keymiss keymiss keymiss new set"),
+        ("SET k 1", "GETEX k PERSIST", ""),
+        ("SET k 1 EX 9", "GETEX k PERSIST", "persist"),
+        ("ZADD k 1 a", "ZINCRBY k 0 a; ZINCRBY k 0 b", "zincr"),
+        ("SETBIT k 1 1", "SETBIT k 1 1; SETBIT k 2 0; BITFIELD k INCRBY u8 0 0", ""),
+        ("SETBIT k 1 1", "SETBIT k 8 0; SETBIT k 1 0", "setbit setbit"),
+        ("ZADD k 1 a", "ZUNIONSTORE k 1 k; SWAPDB 0 1", "zunionstore"),
+        ("MSET a 1 b 2", "RENAME a b", "new rename_from rename_to"),
+    ] {
+        let mut node = Node::new();
+        node.run(&format!("{before}; CONFIG SET notify-keyspace-events EAmn"));
+        // Nothing is delivered to a client that is silenced, so the notifications stay.
+        node.session.silence = Silence::On;
+        node.run(commands);
+        let found: Vec<_> = node.db.keys.take_notifications().into_iter().map(|it| it.event).collect();
+        assert_eq!(found.join(" "), events, "{commands}");
     }
 }
