@@ -464,7 +464,7 @@ fn a_cache_stays_within_its_limit_and_refuses_nothing() {
     for n in 0..6_000 {
         let command = ["SET", "RPUSH", "SADD"][n % 3];
         assert!(!client.ask(&format!("{command} {n} {page}")).starts_with('-'));
-        assert_eq!(client.ask("EXISTS hot"), ":1");
+        assert_eq!(client.ask("TOUCH hot"), ":1");
     }
     let keys: usize = client.ask("DBSIZE")[1..].parse().unwrap();
     assert!(peak(&node) <= 100 && keys * page.len() > room / 3, "{} MiB, {keys} keys", peak(&node));
