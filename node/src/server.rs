@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{OptionFuture, join, join3};
+use futures_util::future::{FutureExt, OptionFuture, join, join3, maybe_done};
 use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -133,7 +133,11 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     // Port 0 asks the system for a free port, so the real one is known only now.
     let port = listener.local_addr().map_or(options.port, |address| address.port());
     let password = options.password.as_deref().map(own_password).transpose()?;
-    let Opened { peers, group, others, data, shutdown, stopped } = open(&options, port, password.clone())?;
+    // The first poll installs the handlers. A signal ends a long recovery at once, but no request of a client.
+    let mut stop = std::pin::pin!(maybe_done(stop()));
+    let catch_signals = || _ = stop.as_mut().now_or_never();
+    let Opened { peers, group, others, data, shutdown, stopped } =
+        open(&options, port, password.clone(), catch_signals)?;
     let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
     let documents = peers.documents.clone();
 
@@ -151,7 +155,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
 
     let signal = async {
         tokio::select! {
-            () = stop() => info!("stopping after a signal"),
+            () = stop => info!("stopping after a signal"),
             () = shutdown.notified() => {}
         }
         let drain = async {
@@ -236,7 +240,12 @@ pub(crate) struct Opened {
     pub(crate) stopped: Stopped,
 }
 
-pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, ServeError> {
+pub(crate) fn open(
+    options: &Serve,
+    port: u16,
+    password: Option<String>,
+    before_serving: impl FnOnce(),
+) -> Result<Opened, ServeError> {
     let Serve { bind, durability, redis, strong, memory, .. } = *options;
     let tls = Arc::new(Tls::new(options)?);
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
@@ -319,6 +328,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         keys.set_notified_classes(options.notify_keyspace_events.0.clone());
     }
     let [strong, redis] = [strong, redis].map(|port| port.map(|port| (bind, port).into()));
+    before_serving();
     let strong = event_loop::start(LoopThread::spawn("strong-loop")?, committed, begun, strong, tls.clone())?;
     keys.set_now(node.begun);
     let mut db = Db::new(disk, keys, cache, Settings { name: address, identity, seeds, periods }, node);

@@ -180,7 +180,7 @@ impl Demo {
             data: Some(self.directory.join(port.to_string())),
             ..Serve::default()
         };
-        let opened = open(&options, port, None)?;
+        let opened = open(&options, port, None, || ())?;
         tokio::spawn(opened.peers.clone().catch_up());
         Ok(opened)
     }

@@ -23,7 +23,7 @@ const MAX_CONNECTIONS: usize = 10;
 async fn start(redis: Option<u16>) -> Node {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let options = Serve { redis, durability: Durability::None, ..Serve::default() };
-    let opened = crate::server::open(&options, listener.local_addr().unwrap().port(), None).unwrap();
+    let opened = crate::server::open(&options, listener.local_addr().unwrap().port(), None, || ()).unwrap();
     let node = Node::new(opened.peers, opened.group, None, Vec::new(), None, None);
     tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MAX_CONNECTIONS, false));
     node
