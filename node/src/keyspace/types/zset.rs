@@ -176,9 +176,12 @@ impl Keyspace {
             return self.store_nothing(key);
         }
         self.store(key, move |keys, key| {
-            keys.replace(key, |entry| {
-                entry.more.edit(|more| more.sorted.edit(|sorted| Sorted::fill(sorted, rows)))
-            });
+            // Two transactions are faster than one that replaces the members, but make the key look new.
+            let (was_there, notifications) = (keys.remove(key), keys.events.pending.len());
+            keys.update_sorted(key, |sorted| Sorted::fill(sorted, rows));
+            if was_there {
+                keys.events.pending.truncate(notifications);
+            }
             keys.signal_ready(key);
             keys.notify(b'z', event, key);
         });
