@@ -502,6 +502,19 @@ def three():
         contest.benchmark("`SET` of 100 kB", "SET huge:# " + "v" * 100_000, 300, 1, 2, KEYS // 2_000)
 
 
+def working_set():
+    """Measures small values that are used again and again, as sessions and queues are."""
+    count, fields = KEYS // 100, "".join(f" f{n} {TEXT}" for n in range(8))
+    for replicas, suffix, goal in ((0, "", 1.25), (2, ", three nodes", 1.5)):
+        with Contest("working_set", replicas=replicas) as contest:
+            for command in ("HSET user:#" + fields, "EXPIRE user:# 3600", "RPUSH jobs:#" + f" {TEXT}" * 8):
+                contest.load(numbered(command, count))
+            reads = [] if replicas else ["HGET user:# f1"]
+            writes = [f"HSET user:# f1 {TEXT}", "HINCRBY user:# visits 1", "EXPIRE user:# 3600", "RPOPLPUSH jobs:# jobs:#", "APPEND log:# x"]
+            for command in reads + writes:
+                contest.measure(f"`{command.split()[0]}`{suffix}", lambda server: clients(server, command, 48_000, 16, count), goal)
+
+
 def http():
     """Compares the node's HTTP with the Redis protocol of the others."""
     script = os.path.join(ROOT, "requests.lua")
@@ -873,4 +886,4 @@ def main(parts, draw):
 
 
 if __name__ == "__main__":
-    main([rates, shapes, bulk, types, scripts, memory, disk, three, http, eviction, storage, counter, large, replication, consistency], pictures)
+    main([rates, shapes, bulk, types, scripts, memory, disk, three, working_set, http, eviction, storage, counter, large, replication, consistency], pictures)

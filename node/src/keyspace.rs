@@ -714,13 +714,8 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let deadline = self.find(shard, key).and_then(|entry| {
-            // The value may have shrunk.
-            if !entry.is_packed() && entry.get().view().is_small_collection() {
-                self.pack_later(key, entry.get().view().began());
-            }
-            deadline_in(entry)
-        });
+        let entry = self.find(shard, key).inspect(|entry| self.review_packing(key, entry));
+        let deadline = entry.and_then(deadline_in);
         self.indexes[shard].set(key, deadline)
     }
 

@@ -21,7 +21,7 @@ const MAX_REQUEST_EVENTS: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Coalescing {
-    is_on: bool,
+    pub(super) is_on: bool,
     /// The events since the last flush.
     events: usize,
     /// The number of all writes that have joined the delta of an earlier one.
@@ -32,6 +32,11 @@ impl Keyspace {
     /// Sets whether the following writes are small enough to be coalesced.
     pub(crate) fn coalesce(&mut self, are_small: bool) {
         self.coalescing.is_on = are_small && self.logs.is_some() && self.has_one_log() && !self.is_sequential;
+    }
+
+    /// Ends the coalescing if the next write has many bytes that are not among its arguments.
+    pub(crate) fn coalesce_if_small(&mut self, bytes: usize) {
+        self.coalescing.is_on &= bytes <= MAX_COALESCED_BYTES;
     }
 
     /// Runs a transaction on a shard. Returns its value, and the number of its events.

@@ -6,7 +6,11 @@
 //! | the value | is packed |
 //! |---|---|
 //! | is new, is being merged, or memory is short | with the next batch |
-//! | any other | by a sweep, which takes some milliseconds of each tick |
+//! | any other | by a sweep, once it has left the [`working_set`] |
+//!
+//! The writes of other nodes leave a value packed, unless they are frequent.
+
+mod working_set;
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -14,6 +18,7 @@ use std::cell::{Cell, RefCell};
 use rejoin::codec::{Pack, Packed};
 use rejoin::kernel::{DotMap, Newtype};
 
+use self::working_set::WorkingSet;
 use super::Keyspace;
 use super::entry::{Added, Blob, Entry, Field};
 use super::expiry::deadline_of;
@@ -28,9 +33,17 @@ const INCREMENT_BYTES: usize = 16;
 const NEW_FOR: u64 = 100;
 /// The number of keys in a batch. Their paths in the tree are still in the processor's cache.
 const BATCH: usize = if cfg!(test) { 1 } else { 64 };
-/// The work of the sweep in a tick, and that for a collection. Any other key counts as 1.
+/// The ticks for which a value stays unpacked after its use: five seconds.
+const IDLE_TICKS: u8 = 50;
+/// The number of writes of other nodes that unpack a value, and the ticks within which each must follow the last.
+const HOT_WRITES: u8 = 4;
+const HOT_TICKS: u8 = 10;
+/// The ticks between two passes of the sweep.
+const PAUSE_TICKS: u8 = 10;
+/// The work of the sweep in a tick, and that for a collection that it packs or skips. Each key counts as 1 more.
 const SWEEP_BUDGET: usize = 32_000;
 const COLLECTION_COST: usize = 32;
+const SKIPPED_COST: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Packing {
@@ -41,6 +54,9 @@ pub(super) struct Packing {
     is_due: Cell<bool>,
     /// The shard and the index of the next key, during a pass.
     next: Option<(usize, usize)>,
+    /// The ticks until the next pass may begin.
+    pause: u8,
+    working_set: WorkingSet,
 }
 
 impl Pack for Entry {
@@ -106,19 +122,39 @@ impl Keyspace {
     pub(super) fn unpack<'a>(&self, key: &[u8], entry: &'a Packed<Entry>) -> &'a Entry {
         if entry.is_packed() {
             self.pack_later(key, entry.get().view().began());
+        } else if has_members(entry) && !self.packing.working_set.is_empty() {
+            self.packing.working_set.touch(key);
         }
         entry.get()
     }
 
+    /// Notes a write of another node, or a removal of members.
+    pub(super) fn review_packing(&self, key: &[u8], entry: &Packed<Entry>) {
+        if !entry.is_packed() {
+            // The value may have shrunk.
+            if entry.get().view().is_small_collection() {
+                self.pack_later(key, entry.get().view().began());
+            }
+        } else if !self.packs_eagerly() && self.packing.working_set.count_use(key, HOT_TICKS) >= HOT_WRITES {
+            // Each further delta would decode and encode all of the value.
+            self.unpack(key, entry);
+        }
+    }
+
+    fn packs_eagerly(&self) -> bool {
+        self.is_memory_short() || self.is_merging()
+    }
+
     /// Notes that a small collection, whose value began at a time, is unpacked.
     pub(super) fn pack_later(&self, key: &[u8], began: u64) {
-        if self.now < began.saturating_add(NEW_FOR) || self.is_memory_short() || self.is_merging() {
+        if self.now < began.saturating_add(NEW_FOR) || self.packs_eagerly() {
             let mut batch = self.packing.batch.borrow_mut();
             // A queue that is emptied and filled again is new each time.
             if batch.last().is_none_or(|last| **last != *key) {
                 batch.push(key.into());
             }
         } else {
+            self.packing.working_set.touch(key);
             self.packing.is_due.set(true);
         }
     }
@@ -133,18 +169,34 @@ impl Keyspace {
         }
     }
 
-    /// Continues the sweep. It is idle while no value waits for it.
+    /// Continues the sweep, for some milliseconds of each tick. It is idle while no value waits for it.
     pub(crate) fn pack_some(&mut self) {
-        if self.packing.next.is_none() && self.packing.is_due.take() {
-            self.packing.next = Some((0, 0));
+        if self.is_memory_short() {
+            (self.packing.working_set, self.packing.pause) = Default::default();
+        }
+        let packing = &mut self.packing;
+        packing.working_set.tick();
+        packing.pause = packing.pause.saturating_sub(packing.next.is_none().into());
+        if packing.next.is_none() && packing.pause == 0 && packing.is_due.take() {
+            (packing.next, packing.pause) = (Some((0, 0)), PAUSE_TICKS);
         }
         let mut spent = 0;
         while let Some((shard, mut index)) = self.packing.next.filter(|_| spent < SWEEP_BUDGET) {
             let mut unpacked = Vec::new();
             for (key, entry) in self.all[shard].iter().skip(index) {
-                let is_unpacked = !entry.is_packed() && entry.get().more.get().is_some();
-                unpacked.extend(is_unpacked.then(|| key.clone()));
-                (index, spent) = (index + 1, spent + if is_unpacked { COLLECTION_COST } else { 1 });
+                (index, spent) = (index + 1, spent + 1);
+                if !entry.is_packed() && has_members(entry) {
+                    if self.packing.working_set.was_used_within(key, IDLE_TICKS) {
+                        // A large value needs no further pass.
+                        self.packing
+                            .is_due
+                            .update(|is_due| is_due || entry.get().view().is_small_collection());
+                        spent += SKIPPED_COST;
+                    } else {
+                        unpacked.push(key.clone());
+                        spent += COLLECTION_COST;
+                    }
+                }
                 if spent >= SWEEP_BUDGET {
                     break;
                 }
@@ -154,6 +206,10 @@ impl Keyspace {
             self.packing.next = Some(next).filter(|(shard, _)| *shard < self.all.len());
         }
     }
+}
+
+fn has_members(entry: &Packed<Entry>) -> bool {
+    entry.get().more.get().is_some()
 }
 
 #[cfg(test)]
@@ -206,8 +262,41 @@ mod tests {
 
         keys.set_memory_short_at(None);
         keys.pop(b"list", End::Left, 1).unwrap();
-        keys.pack_some();
+        (0..IDLE_TICKS + PAUSE_TICKS).for_each(|_| keys.pack_some());
         assert_eq!(packed(&mut keys), ["hash", "list", "many", "set", "zset"]);
+    }
+
+    #[test]
+    fn a_value_stays_unpacked_while_this_node_or_another_one_uses_it() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
+        let write = |lima: &mut Keyspace, oslo: &mut Keyspace, key: &str| {
+            lima.set_fields(key.as_bytes(), &[[b"name", b"Alice"]]).unwrap();
+            let before = oslo.watch(0);
+            oslo.all[0].apply(lima.all[0].since(&before).unwrap());
+            oslo.merged(0, &before);
+        };
+        let all = ["idle", "rare", "read", "written"];
+        all.iter().for_each(|key| write(&mut lima, &mut oslo, key));
+        assert_eq!([&mut oslo, &mut lima].map(packed), [all; 2]);
+
+        [oslo.now, lima.now] = [lima.now + NEW_FOR; 2];
+        (1..HOT_WRITES).for_each(|_| write(&mut lima, &mut oslo, "written"));
+        for tick in 0..3 * IDLE_TICKS {
+            write(&mut lima, &mut oslo, "written");
+            assert!(oslo.get(b"read").is_some());
+            if tick % HOT_TICKS == 0 && tick > 0 {
+                write(&mut lima, &mut oslo, "rare");
+            }
+            [&mut oslo, &mut lima].into_iter().for_each(Keyspace::pack_some);
+            assert_eq!(packed(&mut oslo), ["idle", "rare"], "tick {tick}");
+        }
+        assert_eq!(packed(&mut lima), ["idle", "read"]);
+        for keys in [&mut oslo, &mut lima] {
+            (0..IDLE_TICKS + PAUSE_TICKS).for_each(|_| keys.pack_some());
+            assert_eq!(packed(keys), all);
+            assert!(!keys.packing.is_due.get());
+        }
     }
 
     #[test]

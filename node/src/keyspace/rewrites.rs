@@ -50,7 +50,8 @@ impl Rewrites {
 impl Keyspace {
     /// Counts a rewrite of a key, before it is written.
     pub(super) fn begin_rewrite(&mut self, key: &[u8]) {
-        if self.logs.is_none() {
+        // Most requests have one write. A small one gains more from coalescing.
+        if self.logs.is_none() || self.coalescing.is_on && self.written.is_empty() {
             return;
         }
         // Compaction drops only the values that later entries of the log replace.

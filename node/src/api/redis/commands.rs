@@ -259,6 +259,10 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
         call.show_to_monitors(command);
     }
     let timer = call.clients.statistics.begin(command.name);
+    // A source may be the target too, so it is counted before the write.
+    if let Some(sources) = command.sources(call.args) {
+        count_reads(call, sources);
+    }
     call.db.keys.take_lookup();
     call.db.keys.coalesce(command.writes_little(call.args));
     if command.has(Flags::NO_TOUCH) {
@@ -266,8 +270,14 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     }
     let outcome = call.execute(command);
     call.db.keys.coalesce(false);
-    if command.kind == Kind::Read && !command.has(Flags::NO_STATS) && outcome.is_ok() {
-        count_reads(call, command);
+    if command.kind == Kind::Read && !command.has(Flags::NO_STATS) {
+        // Most commands have looked up their only key.
+        let has_one_key = command.keys == ONE || command.keys == ALL && call.args.len() == 2;
+        match call.db.keys.take_lookup().filter(|_| has_one_key) {
+            Some(is_found) => call.db.keys.count_read(call.args[1], is_found),
+            None if outcome.is_ok() => count_reads(call, command.key_positions(call.args)),
+            None => {}
+        }
     }
     call.db.keys.end_command();
     call.clients.statistics.end(command.name, timer, outcome.as_ref().err().map(|error| &**error));
@@ -285,17 +295,12 @@ fn finish_own_overwriting(db: &mut Db, command: &Command, args: Args<'_>) {
     }
 }
 
-/// Counts each key of a command as a hit or a miss.
-fn count_reads(call: &mut Call<'_>, command: &Command) {
+/// Counts the keys at some positions as hits or misses.
+fn count_reads(call: &mut Call<'_>, positions: impl Iterator<Item = usize>) {
     let keys = &mut call.db.keys;
     keys.ignore_uses();
-    // Most commands have looked up their only key.
-    match keys.take_lookup().filter(|_| command.keys == ONE || command.keys == ALL && call.args.len() == 2) {
-        Some(is_found) => keys.count_read(call.args[1], is_found),
-        None => command
-            .key_positions(call.args)
-            .for_each(|at| keys.count_read(call.args[at], keys.has(call.args[at]))),
-    }
+    positions.for_each(|at| keys.count_read(call.args[at], keys.has(call.args[at])));
+    keys.end_command();
 }
 
 /// Fails for a write if the disk has failed, or if the memory is full.

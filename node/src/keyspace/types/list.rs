@@ -90,6 +90,7 @@ impl Keyspace {
     ) -> Result<Option<Blob>, Error> {
         let Some((_, first)) = self.list(from)?.and_then(|items| ends[0].of(items)) else { return Ok(None) };
         let moved = first.get().cloned().unwrap_or_default();
+        self.coalesce_if_small(moved.len());
         // The push comes first, as in Redis. It may fail, and a list that is rotated must keep its expiry.
         self.push(to, ends[1], &[&moved])?;
         self.pop(from, ends[0], 1)?;

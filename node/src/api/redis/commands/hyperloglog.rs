@@ -35,6 +35,7 @@ fn count(call: &mut Call<'_>) -> Outcome {
 }
 
 fn merge(call: &mut Call<'_>) -> Outcome {
+    super::count_reads(call, 1..call.args.len());
     // As in Redis, the error of the target comes first.
     call.db.keys.sketch(call.args[1])?;
     let union = union(call, &call.args[2..])?;

@@ -96,7 +96,11 @@ type Found = (Vec<(Blob, Option<Vec<u8>>)>, u64);
 impl<'a> Page<'a> {
     /// Reads the cursor, which is at a position, and the options after it.
     fn read(call: &'a mut Call<'_>, at: usize) -> Outcome<(Self, &'a Db)> {
-        let cursor = str::from_utf8(call.args[at]).ok().and_then(|text| text.parse().ok());
+        // As in Redis, an empty cursor is 0. A client with signed numbers may send a negative one.
+        let cursor = str::from_utf8(call.args[at]).ok().and_then(|text| match text {
+            "" => Some(0),
+            _ => text.parse().or_else(|_| text.parse().map(i64::cast_unsigned)).ok(),
+        });
         let mut page = Page {
             cursors: &mut call.clients.cursors,
             cursor: cursor.ok_or("ERR invalid cursor")?,

@@ -114,9 +114,10 @@ fn text_in<'a>(entry: &'a Entry, field: Option<&[u8]>) -> Option<Cow<'a, [u8]>> 
 
 fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
     let options = Options::read(call.args, may_store)?;
-    let (rows, lease) = rows(call, call.args[1], &options)?;
+    let found = rows(call, call.args[1], &options);
     // The last lookup may have been that of a pattern, and says nothing about the key.
     call.db.keys.take_lookup();
+    let (rows, lease) = found?;
     if let Some(to) = options.store {
         call.db.claim(|_| lease.added())?;
         let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();

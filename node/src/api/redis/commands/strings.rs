@@ -57,6 +57,7 @@ impl Call<'_> {
             return Err(TOO_LONG.into());
         }
         self.db.claim(|_| rewritten_bytes(len, self.args.len()))?;
+        self.db.keys.coalesce_if_small(len);
         self.db.keys.patch_string(key, patches, event);
         Ok(len)
     }
@@ -116,7 +117,7 @@ fn set_(call: &mut Call<'_>) -> Outcome {
         at += 1;
     }
     // As in Redis, `SET` with `GET` refuses to replace a value of another type.
-    let view = call.view(key);
+    let view = (returns_old || if_present.is_some() || if_equal.is_some()).then(|| call.view(key)).flatten();
     let old = match view.filter(|_| returns_old || if_equal.is_some()) {
         Some(view) => Some(view.read().ok_or(Error::WrongType)?.into_owned()),
         None => None,

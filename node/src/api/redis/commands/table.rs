@@ -201,14 +201,16 @@ impl Command {
         Command { shards: Some(find), ..self }
     }
 
-    /// Returns true for a write that adds no more than its arguments, if those are short. `MSET` writes each
-    /// pair on its own.
+    /// Returns true for a write with short arguments that adds no more than those, or that checks the size of its
+    /// string or item itself. `MSET` writes each pair on its own.
     pub(super) fn writes_little(&self, args: Args<'_>) -> bool {
         let is_short =
             |args: Args<'_>| args.iter().map(|arg| arg.len()).sum::<usize>() <= MAX_COALESCED_BYTES;
         self.kind == Kind::Write
             && match self.growth {
-                Growth::Arguments | Growth::Items => is_short(args),
+                Growth::Arguments | Growth::Items | Growth::Append | Growth::Padding(_) | Growth::Move => {
+                    is_short(args)
+                }
                 Growth::Pairs => args[1..].chunks(2).all(is_short),
                 _ => false,
             }
@@ -323,6 +325,16 @@ impl Command {
             && self.shards.is_none()
             && (self.keys == ONE && self.more_keys.is_none()
                 || matches!(self.resets, Resets::First) && is_apart())
+    }
+
+    /// Returns the positions of the keys that a write only reads.
+    pub(super) fn sources(&self, args: Args<'_>) -> Option<impl Iterator<Item = usize> + use<>> {
+        let (first, count) = match self.resets {
+            Resets::First => (1, usize::MAX),
+            Resets::Others => (0, 1),
+            _ => return None,
+        };
+        Some(self.key_positions(args).skip(first).take(count))
     }
 
     pub(crate) fn is_write(&self) -> bool {

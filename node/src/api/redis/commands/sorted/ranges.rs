@@ -116,9 +116,12 @@ impl<'a> Ends<'a> {
     fn read(by: By, from: &'a [u8], to: &'a [u8]) -> Outcome<Self> {
         let score = |text: &[u8]| {
             let number = text.strip_prefix(b"(");
-            // As in Redis, an empty text counts as 0.
+            // As in Redis, an empty text counts as 0, and spaces may come first.
             let digits = Some(number.unwrap_or(text)).filter(|digits| !digits.is_empty());
-            let score = digits.map_or(Some(0.0), float).ok_or("ERR min or max is not a float")?;
+            let score = digits
+                .map(<[u8]>::trim_ascii_start)
+                .map_or(Some(0.0), float)
+                .ok_or("ERR min or max is not a float")?;
             Ok::<_, &str>((Total::new(score), number.is_some()))
         };
         let name = |text: &'a [u8]| match text {

@@ -42,6 +42,9 @@ fn edge_cases_are_answered_as_in_redis() {
         ("ZADD k 2 a; ZADD l inf a 1 b; ZINTER 2 k l WEIGHTS 1 0 AGGREGATE MIN WITHSCORES", "a 2"),
         ("ZADD k 1.5 a 2 b; ZREVRANK k a WITHSCORE", "1 1.5"),
         ("GEORADIUSBYMEMBER k a -1 parsec", ""),
+        ("ZADD k 0 a 1 b; ZCOUNT k (\t0 \t1", "1"),
+        ("SET k a; SCAN ", "0 k"),
+        ("SCAN -1", "0"),
         ("MEMORY HELP", "MEMORY DOCTOR MEMORY USAGE"),
         ("ZADD k -0 a; ZSCORE k a", "0"),
         ("CONFIG SET maxmemory 9g; CONFIG GET maxmemory", "maxmemory 9000000000"),
@@ -72,6 +75,39 @@ fn a_refused_write_makes_no_event_and_ends_no_watch() {
         assert!(answer.starts_with(error), "{value}; {write}: {answer}");
         assert_eq!((node.version(), node.db.keys.writes()), before, "{value}; {write}");
         assert_eq!(node.ask("MULTI; TTL k; EXEC"), "100");
+    }
+}
+
+#[test]
+fn a_read_of_another_type_is_a_hit() {
+    let mut node = Node::new();
+    node.run("SADD k a; EVAL redis.pcall('get','k')redis.pcall('lrange','none',0,'x') 0");
+    assert_eq!((node.db.keys.stats().hits, node.db.keys.stats().misses), (1, 0));
+}
+
+#[test]
+fn short_strings_and_items_share_a_delta() {
+    for (len, write, deltas) in [
+        (1, "APPEND k a", 1),
+        (1, "SETBIT k 1 1", 1),
+        (1, "RPOPLPUSH l l", 1),
+        (600, "APPEND k a", 4),
+        (600, "RPOPLPUSH l l", 8),
+    ] {
+        let [mut node, mut other] = [Node::new(), Node::new()];
+        node.db.keys.use_slices();
+        let mut run = |request: &str, times| {
+            for _ in 0..times {
+                node.run(request);
+                node.db.keys.end_request();
+            }
+            node.db.keys.flush_log();
+            node.db.keys.replica(0).log_position()
+        };
+        let before = run(&format!("SET k {0}; RPUSH l {0}", "v".repeat(len)), 1);
+        assert_eq!(run(write, 4) - before, deltas, "{write} with {len} bytes");
+        other.receive(&node);
+        assert!(other.db.keys.replica(0).state() == node.db.keys.replica(0).state());
     }
 }
 
@@ -157,6 +193,9 @@ fn notifications_at_the_edges_are_those_of_redis() {
         ("SET k 1", "GET none; MGET k none; TTL none", "keymiss keymiss keymiss"),
         ("PING", "OBJECT ENCODING none; MEMORY USAGE none; EVAL_RO return 1 none; DEL none", ""),
         ("PING", "GETEX k; GETDEL k; GETSET k 1", "keymiss keymiss keymiss new set"),
+        ("PING", "COPY none k; BITOP NOT k none; SORT none STORE k", "keymiss keymiss keymiss"),
+        ("SADD a 1", "SUNIONSTORE k k a", "keymiss new sunionstore"),
+        ("PFADD a 1", "PFMERGE k a none", "keymiss keymiss new pfadd"),
         ("SET k 1", "GETEX k PERSIST", ""),
         ("SET k 1 EX 9", "GETEX k PERSIST", "persist"),
         ("ZADD k 1 a", "ZINCRBY k 0 a; ZINCRBY k 0 b", "zincr"),

@@ -32,6 +32,13 @@ fn a_request_for_many_keys_does_not_unpack_all_at_once() {
 }
 
 #[test]
+fn a_failing_increment_does_not_copy_a_large_string() {
+    let (mut node, script) = (Node::new(), "EVAL return(redis.pcall('incr','k').err) 0");
+    assert!(node.ask(&format!("SETRANGE k 1000000 a; {script}")).starts_with("ERR value is not"));
+    assert!(allocation_counter::measure(|| _ = node.run(script)).bytes_total < 100_000);
+}
+
+#[test]
 fn each_command_is_one_use_unless_it_only_inspects_its_key() {
     for (commands, uses) in [
         ("GET a; GET a; GET a", 3),
