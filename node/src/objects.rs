@@ -71,6 +71,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) enum ChunkError {
     #[error("a chunk of the object is missing or damaged here, and no reachable node has it")]
     Unavailable,
+    #[error("the running downloads and requests leave no memory for this one")]
+    Busy,
     #[error("a chunk cannot be stored: {0}")]
     Disk(#[from] io::Error),
 }
@@ -165,6 +167,7 @@ impl Objects {
         tasks.spawn_on(objects.clone().scrub(), &objects.runtime);
         tasks.spawn_on(objects.clone().keep_offering(), &objects.runtime);
         tasks.spawn_on(objects.clone().log_missing(), &objects.runtime);
+        tasks.spawn_on(objects.clone().end_joins(), &objects.runtime);
         for _ in 0..FETCHERS {
             tasks.spawn_on(objects.clone().fetch_missing(), &objects.runtime);
         }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::Router;
-use axum::body::{Body, HttpBody};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, HOST};
 use axum::http::{HeaderValue, Method, StatusCode};
@@ -37,12 +37,13 @@ use s3s::auth::SimpleAuth;
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::host::{S3Host, VirtualHost};
 use s3s::service::{S3Service, S3ServiceBuilder};
-use s3s::{S3, S3Request, S3Result, dto};
+use s3s::{S3, S3Request, S3Result, dto, s3_error};
 
-use self::guard::Access;
-use self::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES};
+use self::guard::{Access, Budgets};
+use self::limits::{Guests, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
 use crate::config::Serve;
+use crate::db::budget::{Lease, Unsent};
 use crate::db::handle::Handle;
 use crate::error::Error;
 use crate::objects::Objects;
@@ -68,10 +69,7 @@ pub(crate) fn routes(
     });
     builder.set_auth(SimpleAuth::from_single(key, secret));
     let guests = Arc::new(Guests::new(max_connections));
-    builder.set_access(Access {
-        budgets: [(); 2].map(|()| Budget::new(options.memory)),
-        guests: guests.clone(),
-    });
+    builder.set_access(Access { budgets: [options.memory; 2].map(Budgets::new), guests: guests.clone() });
     let (service, trusting) = (builder.build(), trusting.build());
     Router::new().fallback(answer).with_state(Port { service, trusting, guests, is_stopping })
 }
@@ -110,7 +108,7 @@ async fn answer(
         return correction;
     }
     let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
-    let has_content = !body.is_end_stream();
+    let (has_content, is_read, mut lease) = (!body.is_end_stream(), head.method.is_safe(), Lease::default());
     let answer = match guard::admit(&mut head) {
         Ok(()) if is_stopping() => Err(Error::Stopping.into()),
         Ok(()) => {
@@ -124,7 +122,15 @@ async fn answer(
             {
                 answer = delete_objects(&trusting, uri.path(), host, xml).await;
             }
-            intake.take_refusal().map_or(Ok(answer), Err)
+            let len = answer.as_ref().and_then(|answer| answer.body().bytes()).map_or(0, |xml| xml.len());
+            match intake.take_refusal() {
+                Some(refusal) => Err(refusal),
+                // A write is done, so it is answered in any case.
+                None if is_read && !lease.cover(len) => {
+                    Err(s3_error!(SlowDown, "unread answers leave no memory for this one"))
+                }
+                None => Ok(answer),
+            }
         }
         Err(refusal) => Err(refusal),
     };
@@ -134,8 +140,16 @@ async fn answer(
     let (has_body, is_error) = (answer.status() != StatusCode::NOT_MODIFIED, !answer.status().is_success());
     let range = headers::text(answer.headers(), "content-range");
     let size = range.and_then(|range| range.strip_prefix("bytes */")?.parse().ok());
-    let mut answer =
-        answer.map(|body| if has_body { correct_xml(body, is_error, size) } else { Body::empty() });
+    let mut answer = answer.map(|body| match body.bytes() {
+        _ if !has_body => Body::empty(),
+        Some(xml) => {
+            let xml = correct_xml(xml, is_error, size);
+            lease.set(xml.len());
+            Bytes::from_owner(Unsent::new(xml, lease)).into()
+        }
+        // Objects come as streams.
+        None => Body::new(body),
+    });
     // It also ignores the status that an operation has chosen.
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -164,11 +178,11 @@ async fn delete_objects(
 
 /// Escapes the carriage returns in XML, which a parser would turn into line feeds, and gives each error a message,
 /// which some clients require. That of an unsatisfiable range also gets the size of the object, by which Amazon's
-/// CRT recognises an empty one. Objects come as streams, and stay.
-fn correct_xml(body: s3s::Body, is_error: bool, size: Option<u64>) -> Body {
-    let Some(xml) = body.bytes().filter(|xml| is_error || xml.contains(&b'\r')) else {
-        return Body::new(body);
-    };
+/// CRT recognises an empty one.
+fn correct_xml(xml: Bytes, is_error: bool, size: Option<u64>) -> Bytes {
+    if !is_error && !xml.contains(&b'\r') {
+        return xml;
+    }
     let mut xml = String::from_utf8_lossy(&xml).replace('\r', "&#13;");
     if let Some(size) = size {
         xml = xml.replace("</Error>", &format!("<ActualObjectSize>{size}</ActualObjectSize></Error>"));

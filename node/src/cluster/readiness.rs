@@ -26,8 +26,8 @@ pub(crate) struct CatchUp {
     pub(crate) number: u64,
     /// The number of peers, or 0 if they have had the time to link their hubs.
     pub(crate) new_peers: usize,
-    /// True if the node has joined a store since its start.
-    pub(crate) has_joined: bool,
+    /// True if the node has joined a store, in this run or an earlier one, and has yet to fetch its chunks.
+    pub(crate) lacks_chunks: bool,
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -43,7 +43,6 @@ pub(super) struct Readiness {
     has_reached_one: bool,
     /// True until this node has had the data of a peer. The identity remembers it.
     pub(super) is_joining: bool,
-    has_joined: bool,
     /// True while a join continues that an earlier run or a salvage has begun, or whose source is unknown.
     is_resuming: bool,
     /// The events that this node still lacks of those that its peers had at its start, or at that of a transfer.
@@ -72,8 +71,23 @@ impl Cluster {
     pub(crate) fn last_catch_up(&self) -> Option<CatchUp> {
         let new_peers =
             if self.uptime < self.readiness.reported_at + HUB_TIMEOUT { self.peers.len() } else { 0 };
-        let Readiness { catch_ups: number, has_joined, .. } = self.readiness;
-        self.is_ready().then_some(CatchUp { number, new_peers, has_joined })
+        let lacks_chunks = self.identity.lacks_chunks && self.expects_peers();
+        self.is_ready().then_some(CatchUp { number: self.readiness.catch_ups, new_peers, lacks_chunks })
+    }
+
+    /// Returns true if other nodes may have chunks. JetStream has only the manifests, so it does not replace them.
+    pub(crate) fn expects_peers(&self) -> bool {
+        !self.members.is_empty()
+            || !self.peers.is_empty()
+            || self.has_jetstream() && self.readiness.is_joining
+    }
+
+    /// Ends a join, once the peers were asked for the chunks of a catch-up.
+    pub(crate) fn record_fetched_chunks(&mut self, number: u64) {
+        let is_last = self.is_ready() && self.readiness.catch_ups == number && !self.readiness.is_joining;
+        if is_last && std::mem::take(&mut self.identity.lacks_chunks) {
+            self.events.push_back(Event::IdentityChanged);
+        }
     }
 
     /// Returns true while the node knows that it lacks data, and waits for a member that has them.
@@ -133,7 +147,10 @@ impl Cluster {
         }
         self.readiness.reported_at = self.uptime;
         // The events of a small store may have arrived together with this report, so that none is lacking.
-        self.readiness.has_joined |= is_join || self.readiness.is_joining;
+        if (is_join || self.readiness.is_joining) && !std::mem::replace(&mut self.identity.lacks_chunks, true)
+        {
+            self.events.push_back(Event::IdentityChanged);
+        }
         self.readiness.catch_ups += u64::from(self.readiness.is_joining);
         // A peer that has less does not end a join that is under way.
         self.readiness.is_joining =

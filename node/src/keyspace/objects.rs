@@ -162,6 +162,15 @@ impl Keyspace {
         !self.versions(&Path::bucket(bucket)).is_empty() || self.has_objects_in(bucket)
     }
 
+    /// Writes the marker of a bucket that has survived its deletion. Otherwise it would end with its last object,
+    /// and take later uploads along.
+    pub(crate) fn keep_bucket(&mut self, bucket: &str) {
+        let marker = Path::bucket(bucket);
+        if self.versions(&marker).is_empty() {
+            self.put_manifest(&marker, &Blob::EMPTY);
+        }
+    }
+
     pub(crate) fn has_objects_in(&self, bucket: &str) -> bool {
         self.under(&Path::object(bucket, "")).len() > 0
     }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ChunkError, Hold, Objects};
-use crate::db::budget::Unsent;
+use crate::db::budget::{Lease, Unsent};
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId, Content, Extent};
 use crate::storage::chunks::Buffer;
 
@@ -32,6 +32,8 @@ const MAX_CONTENDED_WAIT: Duration = Duration::from_millis(20);
 const PIECE_BYTES: usize = 64 << 10;
 pub(super) const MAX_PIECES: usize = 256;
 const SMALL_PIECE_BYTES: usize = 16 << 10;
+/// The bytes of a content whose extents a download has in memory at a time.
+const WINDOW_BYTES: u64 = 256 << 20;
 
 /// Splits a content into chunks, and stores them. If it is dropped, they are garbage.
 pub(crate) struct Writer {
@@ -119,8 +121,12 @@ impl Objects {
         if let Content::Inline(bytes) = content {
             _ = sender.try_send(Ok(Bytes::from_owner(bytes.part(range.start as usize..range.end as usize))));
         } else {
-            let extents = content.extents(range);
-            let hold = self.hold(extents.iter().map(|(id, _)| *id).collect());
+            let (chunks, mut lease) = ((range.end - range.start) / CHUNK_BYTES as u64, Lease::default());
+            lease
+                .add((chunks as usize).saturating_mul(size_of::<ChunkId>()))
+                .map_err(|_| ChunkError::Busy)?;
+            let ids: Box<[ChunkId]> = extents(content.clone(), range.clone()).map(|(id, _)| id).collect();
+            let (hold, extents) = (self.hold(ids.into()), extents(content.clone(), range));
             // A full disk does not prevent a read.
             if let Ok(Err(error @ ChunkError::Unavailable)) =
                 timeout(MAX_PREFETCH, self.fetch_all(&hold, None)).await
@@ -130,7 +136,7 @@ impl Objects {
             let (objects, own) = (self.clone(), Arc::new(Semaphore::new(1)));
             let download = Download { sender: sender.clone(), shared: self.pieces.clone(), own };
             self.runtime.spawn(async move {
-                let _hold = hold;
+                let _kept = (hold, lease);
                 for extent in extents {
                     if let Err(error) = objects.send_extent(extent, &download).await {
                         return drop(download.sender.send(Err(error)).await);
@@ -172,6 +178,12 @@ impl Objects {
     }
 }
 
+/// Returns the extents of a range without listing all. A chunk at the end of a window may be split in two.
+fn extents(content: Content, range: Range<u64>) -> impl Iterator<Item = Extent> {
+    let starts = range.clone().step_by(WINDOW_BYTES as usize);
+    starts.flat_map(move |start| content.extents(start..range.end.min(start.saturating_add(WINDOW_BYTES))))
+}
+
 /// The way to the client of a download. Many clients that do not read only make the others' pieces smaller.
 struct Download {
     sender: mpsc::Sender<Result<Bytes, ChunkError>>,
@@ -190,6 +202,24 @@ impl Download {
             biased;
             room = self.shared.clone().acquire_owned() => Some((place, room.ok()?, PIECE_BYTES)),
             room = self.own.clone().acquire_owned() => Some((place, room.ok()?, SMALL_PIECE_BYTES)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_windows_of_a_range_have_each_byte_once() {
+        let content =
+            Content::chunked((0..700_u16).map(|n| (ChunkId::of(&n.to_be_bytes()), CHUNK_BYTES - 1)));
+        for range in [0..0, 0..WINDOW_BYTES, 7..WINDOW_BYTES + 8, 3 << 20..699 << 20] {
+            let mut found: Vec<Extent> = extents(content.clone(), range.clone()).collect();
+            found.dedup_by(|(id, next), (last_id, last)| {
+                (id == last_id && next.start == last.end).then(|| last.end = next.end).is_some()
+            });
+            assert_eq!(found, content.extents(range));
         }
     }
 }

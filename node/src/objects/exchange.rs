@@ -288,7 +288,11 @@ impl Objects {
             self.chunks.check_writable()?;
             Err(ChunkError::Unavailable)
         };
-        stream::iter(hold.ids().to_vec()).map(fetch).buffer_unordered(FETCHERS).try_collect().await
+        stream::iter(0..hold.ids().len())
+            .map(|at| fetch(hold.ids()[at]))
+            .buffer_unordered(FETCHERS)
+            .try_collect()
+            .await
     }
 
     /// Reads some chunks, after which the damaged ones count as missing. Otherwise a new object could be confirmed

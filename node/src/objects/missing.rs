@@ -18,6 +18,8 @@ use crate::keyspace::objects::manifest::ChunkId;
 
 /// The time without a new chunk after which a starting node is ready although it lacks some.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two checks for the end of a join.
+const JOIN_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a second failure to fetch a chunk.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The time without progress after which the log names incomplete objects, and their maximum number.
@@ -27,13 +29,14 @@ const MAX_LOGGED: usize = 10;
 impl Objects {
     /// Returns true once the peers were asked for each chunk that was missing after a catch-up with their manifests.
     /// Until then, this node does not make up for the loss of another one.
-    pub(crate) async fn has_caught_up(&self, CatchUp { number, has_joined, .. }: CatchUp) -> bool {
+    pub(crate) async fn has_caught_up(&self, CatchUp { number, lacks_chunks, .. }: CatchUp) -> bool {
         let catch_up = async {
             let (mut last, objects) = (self.caught_up.clone().lock_owned().await, self.clone());
             // The task outlives the timeout.
             let task = self.runtime.spawn(async move {
                 if *last < Some(number) {
-                    objects.catch_up(has_joined).await.ok()?;
+                    objects.catch_up(lacks_chunks).await.ok()?;
+                    objects.handle.run(move |db| db.cluster.record_fetched_chunks(number)).await.ok()?;
                     *last = Some(number);
                 }
                 Some(())
@@ -41,6 +44,19 @@ impl Objects {
             task.await.ok()?
         };
         matches!(timeout(STATUS_TIMEOUT, catch_up).await, Ok(Some(())))
+    }
+
+    /// Records the end of each join, also if no health check asks for it.
+    pub(super) async fn end_joins(self) {
+        loop {
+            sleep(JOIN_PAUSE).await;
+            if self.chunks.counts().missing == 0
+                && let Ok(Some(catch_up)) = self.handle.run(|db| db.cluster.last_catch_up()).await
+                && catch_up.lacks_chunks
+            {
+                self.has_caught_up(catch_up).await;
+            }
+        }
     }
 
     /// Asks for the missing chunks until that stalls. A new node does not give up while it is cut off or has no room,
@@ -53,8 +69,7 @@ impl Objects {
                 // A peer that cannot be reached takes its time for each chunk that no other one has.
                 () = self.stalled() => {}
             }
-            let is_cut_off =
-                |db: &mut Db| db.cluster.answering().is_empty() && !db.cluster.members().is_empty();
+            let is_cut_off = |db: &mut Db| db.cluster.answering().is_empty() && db.cluster.expects_peers();
             if !is_new || self.chunks.check_writable().is_ok() && !self.handle.run(is_cut_off).await? {
                 return Ok(());
             }

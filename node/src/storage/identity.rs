@@ -42,6 +42,9 @@ pub(crate) struct Identity {
     pub(crate) has_had_members: bool,
     /// True until the node has had the data of a peer, also after a salvage: see `cluster::readiness`.
     pub(crate) is_joining: bool,
+    /// True from the beginning of a join until the chunks of the objects are fetched too.
+    #[serde(default)]
+    pub(crate) lacks_chunks: bool,
     /// True from the first use of JetStream without links until the node has all shards again.
     #[serde(default)]
     pub(crate) was_unlinked: bool,
@@ -121,6 +124,7 @@ impl Identity {
             id,
             has_had_members,
             is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
+            lacks_chunks: stored.as_ref().is_none_or(|stored| stored.is_joining || stored.lacks_chunks),
             was_unlinked: stored.as_ref().is_some_and(|stored| stored.was_unlinked),
             fork: stored.as_ref().and_then(|stored| stored.fork.clone()),
             original,

@@ -1,8 +1,8 @@
 //! Objects over the S3 protocol: partitions, garbage, damage, backups and bad input.
 
 use std::fs;
-use std::io::Read;
-use std::net::{Ipv4Addr, Shutdown};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -214,7 +214,7 @@ fn a_node_that_is_stopped_finishes_its_uploads_and_passes_their_chunks_on() {
     let ([mut one, mut two], bytes) = (hosts(&place), content(1, MIB + 1));
     connect(&mut one, &mut two, "one");
     one.ok("PUT /shop", b"");
-    let mut upload = std::net::TcpStream::connect(one.s3().0).unwrap();
+    let mut upload = TcpStream::connect(one.s3().0).unwrap();
     let head = one.s3().sign("PUT /shop/a", &[], bytes.len()) + "\r\n";
     upload.write_all(&[head.as_bytes(), &bytes[..MIB]].concat()).unwrap();
     sleep(Duration::from_secs(1));
@@ -279,6 +279,33 @@ fn downloads_that_are_not_read_take_little_memory_and_stop_no_other() {
     assert!(after < before + 50, "{before} MiB, and then {after}");
 }
 
+/// Returns the headers of an `aws-chunked` body with a CRC32 in its trailer.
+fn aws_chunked(len: &str) -> [(&str, &str); 3] {
+    [
+        ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
+        ("x-amz-decoded-content-length", len),
+        ("x-amz-trailer", "x-amz-checksum-crc32"),
+    ]
+}
+
+#[test]
+fn uploads_with_small_aws_chunks_do_not_wait_for_each_other() {
+    let place = Data::new("objects-chunked");
+    let host = alone(&place);
+    let chunk = |bytes: &[u8]| [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
+    let _stalled: [TcpStream; 20] = std::array::from_fn(|n| {
+        let head = host.s3().sign("PUT /shop/a", &aws_chunked("99000000"), 100 * MIB) + "\r\n";
+        let mut stream = TcpStream::connect(host.s3().0).unwrap();
+        stream.write_all(&[head.into_bytes(), chunk(&content(n as u64, MIB))].concat()).unwrap();
+        stream
+    });
+    host.expect_chunks(20);
+    let large = vec![b'a'; 3_000_000];
+    let body = [&chunk(&large)[..], b"0\r\nx-amz-checksum-crc32:3LJ36g==\r\n\r\n"].concat();
+    assert_eq!(host.ask("PUT /shop/b", &aws_chunked("3000000"), &body).status, 200);
+    assert!(host.ok("GET /shop/b", b"").body == large);
+}
+
 #[test]
 fn only_a_few_connections_of_presigned_urls_are_kept_alive() {
     let place = Data::new("objects-guests");
@@ -303,6 +330,10 @@ fn a_repeated_completion_succeeds_only_with_the_same_parts() {
         host.ask(&format!("POST /shop/a?uploadId={id}"), &[("x-amz-mp-object-size", size)], xml.as_bytes())
             .status
     };
+    let overlapping = std::thread::scope(|scope| {
+        [(); 8].map(|()| scope.spawn(|| complete(etag, "3"))).map(|client| client.join().unwrap())
+    });
+    assert_eq!(overlapping, [200; 8]);
     let other = format!("\"{}\"", "0".repeat(32));
     let all = [(etag, "3"), (etag, "3"), (etag, "4"), (&other, "3")];
     assert_eq!(all.map(|(etag, size)| complete(etag, size)), [200, 200, 400, 404]);
@@ -389,25 +420,52 @@ fn a_new_node_that_cannot_store_its_chunks_is_not_ready() {
     node.expect_that("/health/ready", |answer| answer.contains("behind"));
     sleep(Duration::from_millis(500));
     assert!(node.get("/health/ready").contains("behind"));
+
+    // A restart does not end the join.
+    (one.node, two.node) = (None, None);
     fs::remove_file(objects).unwrap();
+    two.start(&[], "one");
+    let node = two.node.as_ref().unwrap();
+    assert!(node.get("/health/ready").contains("behind"));
+    one.start(&[two.ports[0]], "one");
     node.expect("/health/ready", "ok");
-    assert_eq!(chunk_files(&two.data).len(), 1);
+
+    // Afterwards a lost chunk does not keep it from serving in a partition.
+    (one.node, two.node) = (None, None);
+    let [chunk] = &chunk_files(&two.data)[..] else { panic!("the chunk was not fetched") };
+    fs::remove_file(chunk).unwrap();
+    two.start(&[], "one");
+    two.node.as_ref().unwrap().expect("/health/ready", "ok");
+}
+
+#[test]
+fn a_bucket_that_an_object_has_kept_stays_for_later_uploads() {
+    let place = Data::new("objects-kept");
+    let [one, _two] = after_concurrent(&place, ["DELETE /shop", "PUT /shop/a"]);
+    let id = one.ok("POST /shop/b?uploads=", b"").elements("UploadId").concat();
+    one.ok("DELETE /shop/a", b"");
+    one.ok(&format!("PUT /shop/b?partNumber=1&uploadId={id}"), b"tea");
 }
 
 #[test]
 fn a_bucket_that_is_created_again_survives_a_concurrent_deletion() {
     let place = Data::new("objects-recreated");
-    let [mut one, mut two] = hosts(&place);
+    after_concurrent(&place, ["DELETE /shop", "PUT /shop"])[0].ok("GET /shop", b"");
+}
+
+/// Returns two nodes with a bucket, which have each executed a request during a partition.
+fn after_concurrent(place: &Data, requests: [&str; 2]) -> [Host; 2] {
+    let [mut one, mut two] = hosts(place);
     connect(&mut one, &mut two, "all");
     one.ok("PUT /shop", b"");
     (one.node, two.node) = (None, None);
-    for (host, request) in [(&mut one, "DELETE /shop"), (&mut two, "PUT /shop")] {
+    for (host, request) in [&mut one, &mut two].into_iter().zip(requests) {
         host.start(&[], "one");
         host.ok(request, b"");
         host.node = None;
     }
     connect(&mut one, &mut two, "one");
-    one.ok("GET /shop", b"");
+    [one, two]
 }
 
 #[test]
@@ -654,13 +712,10 @@ fn a_refused_put_leaves_nothing() {
     assert_eq!(host.s3().send("PUT /shop/a HTTP/1.1\r\nhost: a\r\n", b"").unwrap().status, 403);
 
     let chunked = |len: &str, body: &[u8]| {
-        let headers = [
-            ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
-            ("x-amz-decoded-content-length", len),
-            ("x-amz-trailer", "x-amz-checksum-crc32"),
-        ];
         // The node may close the connection before its answer is read.
-        host.s3().ask("PUT /shop/a", &headers, body).map(|answer| answer.elements("Message").concat())
+        host.s3()
+            .ask("PUT /shop/a", &aws_chunked(len), body)
+            .map(|answer| answer.elements("Message").concat())
     };
     let tea = b"3\r\ntea\r\n0\r\nx-amz-checksum-crc32:AAAAAA==\r\n\r\n";
     for (len, says) in [("2", "longer"), ("4", "shorter"), ("3", "checksum")] {
@@ -673,9 +728,9 @@ fn a_refused_put_leaves_nothing() {
     ));
 
     // The client leaves after the first chunk.
-    let mut cut = std::net::TcpStream::connect(host.s3().0).unwrap();
+    let mut cut = TcpStream::connect(host.s3().0).unwrap();
     let head = host.s3().sign("PUT /shop/a", &[], 3 * MIB) + "\r\n";
-    std::io::Write::write_all(&mut cut, &[head.as_bytes(), &content(1, MIB + 1)].concat()).unwrap();
+    cut.write_all(&[head.as_bytes(), &content(1, MIB + 1)].concat()).unwrap();
     host.expect_chunks(1);
     cut.shutdown(Shutdown::Both).unwrap();
     host.expect_chunks(0);

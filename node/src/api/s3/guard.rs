@@ -19,12 +19,14 @@ use s3s::region::Region;
 use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
-use super::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES};
+use super::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES, USUAL_CHUNK_BYTES};
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::{ConnectionPermit, Visitor};
 
 /// The longest life of a presigned URL, as with Amazon.
 const MAX_EXPIRES_SECONDS: u64 = 7 * 24 * 3_600;
+/// The memory for the names of a page while it is being listed.
+const LIST_BYTES: usize = 2 << 20;
 
 /// The `x-amz-*` headers that are honoured, or that ask for nothing. Any other one is refused, so no client
 /// relies on an encryption, a lock or a tag that it did not get.
@@ -240,9 +242,24 @@ fn lists(words: &str, word: &str) -> bool {
     words.split(' ').any(|listed| listed == word)
 }
 
+/// The memory for running requests. An upload keeps its first lease while it waits for a second one, so a single
+/// budget could deadlock. Lists must not wait for slow uploads.
+pub(super) struct Budgets {
+    bodies: Budget,
+    large_chunks: Budget,
+    lists: Budget,
+}
+
+impl Budgets {
+    pub(super) fn new(memory: Option<u64>) -> Self {
+        let [bodies, large_chunks, lists] = [memory; 3].map(Budget::new);
+        Budgets { bodies, large_chunks, lists }
+    }
+}
+
 pub(super) struct Access {
-    /// The memory for the bodies of signed requests, and that for presigned URLs.
-    pub(super) budgets: [Budget; 2],
+    /// The budgets of signed requests, and those of presigned URLs.
+    pub(super) budgets: [Budgets; 2],
     pub(super) guests: Arc<Guests>,
 }
 
@@ -273,7 +290,7 @@ impl S3Access for Access {
         {
             return Err(s3_error!(NotImplemented, "{operation} writes a whole content, and has no {name}"));
         }
-        if let Some(intake) = intake.filter(|_| WITH_XML.contains(&operation)) {
+        if let Some(intake) = intake.as_ref().filter(|_| WITH_XML.contains(&operation)) {
             // `s3s` would take the body for incomplete.
             if is_aws_chunked(headers) {
                 return Err(s3_error!(
@@ -284,10 +301,16 @@ impl S3Access for Access {
             intake.expect_xml(operation, headers);
         }
 
+        let (budgets, is_list) = (&self.budgets[usize::from(is_presigned)], operation.starts_with("List"));
         let bytes = match (operation, length(headers)) {
+            _ if is_list => LIST_BYTES,
             ("CopyObject" | "UploadPartCopy", _) => CHUNK_BYTES,
             ("PutObject" | "UploadPart", Some(len)) if !is_aws_chunked(headers) => {
                 len.min(CHUNK_BYTES as u64) as usize
+            }
+            ("PutObject" | "UploadPart", Some(len)) => {
+                intake.iter().for_each(|intake| intake.lease_large_chunks_from(&budgets.large_chunks));
+                len.min((CHUNK_BYTES + USUAL_CHUNK_BYTES) as u64) as usize
             }
             (_, Some(len)) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
             (_, None) if is_aws_chunked(headers) || headers.contains_key("transfer-encoding") => {
@@ -295,7 +318,7 @@ impl S3Access for Access {
             }
             (_, None) => 0,
         };
-        let lease = self.budgets[usize::from(is_presigned)].lease(bytes).await?;
+        let lease = if is_list { &budgets.lists } else { &budgets.bodies }.lease(bytes).await?;
         context.extensions_mut().insert(Arc::new(lease));
         Ok(())
     }

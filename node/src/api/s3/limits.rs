@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
@@ -23,6 +23,8 @@ use crate::peers::strangers::ConnectionPermit;
 
 /// The largest XML body, and the largest chunk of an `aws-chunked` one.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
+/// The chunk of an `aws-chunked` body that the first lease of an upload covers. boto3 sends this size, and most others less.
+pub(super) const USUAL_CHUNK_BYTES: usize = 1 << 20;
 /// The maximum number of tags in an XML body, enough for 10,000 parts. An empty element takes 50 times its size.
 const MAX_TAGS: usize = 100_000;
 /// The size below which a frame is copied. Otherwise it would keep a whole buffer of the connection in memory.
@@ -36,7 +38,8 @@ const MIN_PROGRESS_BYTES: usize = 16 << 10;
 /// The number of [`Guests`] up to which they are kept alive. Each could send 400 kB of a head without any signature.
 const MAX_IDLE_GUESTS: usize = 32;
 
-/// The memory for the bodies of running requests.
+/// The memory for one kind of buffers of running requests.
+#[derive(Clone)]
 pub(super) struct Budget(Arc<Semaphore>);
 
 impl Budget {
@@ -51,7 +54,7 @@ impl Budget {
             return Ok(None);
         }
         let permit = timeout(TIMEOUT, self.0.clone().acquire_many_owned(bytes as u32)).await;
-        permit.map(Result::ok).map_err(|_| s3_error!(SlowDown, "too many uploads are running"))
+        permit.map(Result::ok).map_err(|_| s3_error!(SlowDown, "too many such requests are running"))
     }
 }
 
@@ -88,6 +91,8 @@ impl Guests {
 pub(super) struct Intake {
     /// The bytes that `s3s` has read, and has not passed on.
     buffered: AtomicUsize,
+    /// The source of a second lease, for an upload with a chunk beyond [`USUAL_CHUNK_BYTES`].
+    large_chunks: OnceLock<Budget>,
     /// The reason why the body was cut off. `s3s` would report an internal error.
     refusal: Mutex<Option<S3Error>>,
     /// For an XML body, the operation and the headers of its request.
@@ -100,6 +105,10 @@ impl Intake {
     /// Has the body checked as a whole, before `s3s` parses it.
     pub(super) fn expect_xml(&self, operation: &str, headers: &HeaderMap) {
         _ = self.xml.lock().map(|mut xml| *xml = Some((operation.into(), headers.clone())));
+    }
+
+    pub(super) fn lease_large_chunks_from(&self, budget: &Budget) {
+        _ = self.large_chunks.set(budget.clone());
     }
 
     /// Records that `s3s` has passed bytes on. It reads no more until it has passed on all of a chunk.
@@ -127,6 +136,7 @@ impl Intake {
             inner: body.into_data_stream(),
             intake: self,
             max_buffered,
+            lease: None,
             deadline: None,
             progress: 0,
         };
@@ -146,6 +156,8 @@ struct Frames {
     inner: BodyDataStream,
     intake: Arc<Intake>,
     max_buffered: usize,
+    /// The second lease, from the first large chunk on.
+    lease: Option<OwnedSemaphorePermit>,
     /// The end of the present wait for progress, and the bytes since its beginning.
     deadline: Option<Instant>,
     progress: usize,
@@ -176,11 +188,19 @@ impl Frames {
         let bytes =
             bytes.map_err(|_| s3_error!(IncompleteBody, "the connection has failed within the body"))?;
         // Each frame takes memory of its own.
-        if self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed) > self.max_buffered {
+        let buffered = self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed);
+        if buffered > self.max_buffered {
             return Err(s3_error!(
                 EntityTooLarge,
                 "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB"
             ));
+        }
+        if buffered > USUAL_CHUNK_BYTES + USUAL_CHUNK_BYTES / 8
+            && let (Some(budget), None) = (self.intake.large_chunks.get(), &self.lease)
+        {
+            self.lease = budget.lease(self.max_buffered.min(MAX_BUFFERED_BYTES)).await?;
+            // The client is not to blame for that wait.
+            self.deadline = None;
         }
         self.progress += bytes.len();
         if self.progress >= MIN_PROGRESS_BYTES {

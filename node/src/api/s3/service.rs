@@ -138,10 +138,12 @@ impl Service {
         let staged = self.objects.stage_on_peers(self.level, &hold).await?;
         let bytes = manifest.encode();
         let effect = Effect::Add(bytes.len());
-        let write = move |keys: &mut Keyspace, _: &str| {
+        let write = move |keys: &mut Keyspace, bucket: &str| {
             // If the client leaves, this future is dropped, and the write may still be executed.
             let _hold = hold;
-            prepare(keys).map(|()| keys.put_manifest(&path, &bytes))
+            prepare(keys)?;
+            keys.keep_bucket(bucket);
+            Ok(keys.put_manifest(&path, &bytes))
         };
         let time = self.in_bucket(bucket, effect, write).await?;
         if let Some(staged) = staged {
@@ -199,6 +201,7 @@ impl From<ChunkError> for S3Error {
         match error {
             // The object exists, so this is never 404.
             ChunkError::Unavailable => s3_error!(ServiceUnavailable, "{error}"),
+            ChunkError::Busy => s3_error!(SlowDown, "{error}"),
             ChunkError::Disk(_) => no_room(error.to_string()),
         }
     }

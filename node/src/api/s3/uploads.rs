@@ -175,7 +175,14 @@ pub(super) async fn complete(
             let manifest = join(decode(&found)?.head, id, parts.collect::<S3Result<_>>()?, sent.as_ref())?;
             check_expected(&manifest.head, size, kind, sent)?;
             let hold = service.share(&manifest.content).await?;
-            let end = move |keys: &mut Keyspace| find(keys, &upload).map(|_| keys.remove_upload(&upload));
+            let (path, head) = (object.clone(), manifest.head.clone());
+            let end = move |keys: &mut Keyspace| {
+                // A client may repeat a slow request, and its first attempt has then ended the upload meanwhile.
+                find(keys, &upload).map(|_| keys.remove_upload(&upload)).or_else(|error| {
+                    let latest = keys.versions(&path).first().map(decode).transpose()?;
+                    latest.filter(|latest| latest.head == head).map(drop).ok_or(error)
+                })
+            };
             service.publish(&bucket, object, (&manifest, hold), end).await?;
             manifest
         }

@@ -269,7 +269,7 @@ impl<'a, 'b> Host<'a, 'b> {
         let is_confirmed = |all: &Vec<usize>| shards.iter().all(|shard| all.binary_search(shard).is_ok());
         if !self.confirmed.as_ref().is_none_or(is_confirmed) || !db.touch(&shards) {
             return Err("ERR Script attempted to access a key in a shard that was not prepared for it: \
-                pass the key in KEYS, or give it the {tag} of one of them"
+                pass the key in KEYS, or give it the {tag} of one of them. A key of another database needs the tag"
                 .into());
         }
         match command.all_keys_of(args) {

@@ -169,7 +169,7 @@ fn a_new_node_has_joined_although_all_events_arrive_with_the_first_report() {
         exchange(&mut sides, &ends);
         assert!(sides[0].db.keys.has(b"key"));
     }
-    assert!(sides[0].db.cluster.last_catch_up().unwrap().has_joined);
+    assert!(sides[0].db.cluster.last_catch_up().unwrap().lacks_chunks);
 }
 
 #[test]
