@@ -203,6 +203,7 @@ impl Db {
         // Eviction and removals measure the log.
         self.keys.flush_log();
         self.load_shards(false);
+        self.keys.set_alone(self.cluster.is_alone(&self.keys));
         self.keys.set_memory_short_at(self.memory.half_full_at());
         self.keys.work(self.cluster.uptime(), false);
         // Removals add to the backlog of a transfer or a backup. They would take all room from the waiting writers.

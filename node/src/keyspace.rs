@@ -18,6 +18,7 @@ pub(crate) mod entry;
 pub(crate) mod events;
 mod eviction;
 pub(crate) mod expiry;
+mod foreign_increments;
 mod indexing;
 pub(crate) mod lazy_free;
 pub(crate) mod members;
@@ -56,10 +57,11 @@ use crate::keyspace::changes::Changes;
 use crate::keyspace::coalescing::Coalescing;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{
-    Added, Blob, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete, view,
+    Blob, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete, view,
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_in, deadline_of};
+use crate::keyspace::foreign_increments::ForeignIncrements;
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::packing::Packing;
@@ -95,6 +97,8 @@ pub(crate) struct Keyspace {
     lag: i64,
     /// True if no other node writes concurrently. Then a write without effect needs no event.
     is_sequential: bool,
+    /// True while the store has no other node.
+    is_alone: bool,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
@@ -126,6 +130,7 @@ pub(crate) struct Keyspace {
     /// True if the last write to a HyperLogLog has changed it.
     has_raised: bool,
     packing: Packing,
+    foreign_increments: ForeignIncrements,
     changes: Changes,
     changed_objects: ChangedObjects,
     /// An index for each shard. Every change of an entry updates it.
@@ -179,6 +184,7 @@ impl Keyspace {
             now: clock(),
             lag: 0,
             is_sequential: false,
+            is_alone: false,
             logs: None,
             hidden: BTreeMap::new(),
             overwritten: BTreeSet::new(),
@@ -198,6 +204,7 @@ impl Keyspace {
             last_lookup: Cell::default(),
             has_raised: false,
             packing: Packing::default(),
+            foreign_increments: ForeignIncrements::default(),
             changes: Changes::default(),
             changed_objects: ChangedObjects::ALL,
             indexes: sharding.all().map(|_| Index::default()).collect(),
@@ -263,6 +270,10 @@ impl Keyspace {
 
     pub(crate) fn set_now(&mut self, now: u64) {
         self.now = now;
+    }
+
+    pub(crate) fn set_alone(&mut self, is_alone: bool) {
+        self.is_alone = is_alone;
     }
 
     pub(crate) fn lag(&self) -> i64 {
@@ -384,6 +395,7 @@ impl Keyspace {
     fn put(&mut self, root: usize, mut replica: Replica<Keys>) {
         self.logs.iter().for_each(|budget| replica.share_log(budget));
         *self.replica_mut(root) = replica;
+        self.invalidate_increments();
         self.use_slices_in(root);
         self.loaded.insert(root);
         if root == self.sharding.of_objects() {
@@ -666,6 +678,7 @@ impl Keyspace {
     /// Updates the index after events of other nodes. Returns the keys to which they have written since
     /// `before`, each with its former deadline in the index; `None` if they are not known.
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
+        self.invalidate_increments_since(shard, before);
         // With slices, the replica has noted the keys, so the log need not be decoded.
         let mut noted = self.all[shard].take_merged_keys();
         self.pack_batch();
@@ -733,20 +746,6 @@ impl Keyspace {
 
     pub(crate) fn has_deadlines(&self) -> bool {
         self.indexes.iter().any(|index| index.len() > 0)
-    }
-
-    /// Returns true if a key, or one of its members, has increments of other writers than `own`.
-    pub(crate) fn has_foreign_increments(
-        &self,
-        key: &[u8],
-        member: Option<&[u8]>,
-        own: &BTreeSet<u128>,
-    ) -> bool {
-        let shard = &self.all[self.of(key)];
-        let is_foreign = |id: rejoin::ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
-        let Some(entry) = self.view(key) else { return false };
-        let writers = |added: &Added| shard.token_of(added).replicas().any(is_foreign);
-        entry.increments(member).any(writers)
     }
 
     #[cfg(test)]

@@ -286,6 +286,25 @@ impl<V: Clone + Eq> Edit<'_, Dots<V>> {
         self.state.replace(Some(value), self.change, self.cx);
     }
 
+    /// Adds a fact that replaces the live ones for which `is_replaced` returns true. Facts of the running
+    /// transaction stay. `O(n)` for `n` live facts, and `O(log n)` for each that is replaced.
+    ///
+    /// ```
+    /// use rejoin::Replica;
+    /// use rejoin::kernel::Dots;
+    ///
+    /// let mut bids = Replica::<Dots<u32>>::new();
+    /// for bid in [10, 30, 20] {
+    ///     bids.edit(|bids| bids.write_where(bid, |old| *old < bid));
+    /// }
+    /// assert!(bids.values().eq(&[30, 20]));
+    /// ```
+    pub fn write_where(&mut self, value: V, is_replaced: impl Fn(&V) -> bool) {
+        let replaced = self.state.with_dots(self.cx.names()).filter(|(_, old)| is_replaced(old));
+        let victims = replaced.map(|(dot, _)| dot).collect();
+        self.write_over(value, victims, |_| {});
+    }
+
     /// Adds a fact that replaces some live ones, and returns its event. Facts of the running
     /// transaction stay, and so do those that its token lacks. `visit` sees the others, and must not
     /// panic.

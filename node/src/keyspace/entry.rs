@@ -13,12 +13,9 @@
 //! | `SET k 100` | `INCRBY k 5` | 105 |
 //! | `INCRBY k 1` | `INCRBY k 2` | 3 more |
 //! | `DEL k` | `INCR k`, `HSET k f v`, `SADD k m` | what the other node has written |
-//! | `EXPIRE k 10` | `EXPIRE k 60` | the longer time |
-//! | `EXPIRE k 10` | `SET k a` | `a`, with the expiry that SET gave it |
-//! | `EXPIRE k 10`, `DEL k` | `INCR k` | 1, until the deadline: a removal leaves it as a tombstone |
-//! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 
 mod chunks;
+mod deadline;
 pub(crate) mod decimal;
 pub(crate) mod hyperloglog;
 mod item;
@@ -33,11 +30,13 @@ use std::borrow::Cow;
 
 use rejoin::causality::Ticks;
 use rejoin::codec::Packed;
-use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
+use rejoin::kernel::{Boxed, Change, DotMap, Editable, Handle, Newtype};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
 pub(crate) use self::chunks::set_over_members;
 use self::chunks::{Chunks, Written, replace_text};
+use self::deadline::{Deadline, carry_over};
+pub(crate) use self::deadline::{begin, expire, repeat_expiry};
 use self::decimal::{Decimal, float, integer, is_fine, text_of};
 use self::hyperloglog::Register;
 pub(crate) use self::item::Item;
@@ -67,7 +66,7 @@ record! {
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Extras {
         pub(crate) added: Added,
-        /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
+        /// The [expiries](deadline) that were set without a text.
         #[serde(rename = "until")]
         pub(crate) expires_at: MvRegister<Deadline>,
     }
@@ -127,24 +126,12 @@ element! {
         /// next one chunks.
         terms: u64,
     }
-
-    /// An expiry that was set without a text, as by `EXPIRE`.
-    #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(crate) struct Deadline {
-        /// The time, in milliseconds since the Unix epoch, or [`BIRTH`].
-        at: u64,
-        /// The time at which the value began, as far as the writer knew. The expiry does not apply to
-        /// later texts.
-        seen: u64,
-    }
 }
 
 /// The maximum number of members of a [packed](super::packing) value. Unpacking takes a step for each.
 const MAX_PACKED_MEMBERS: usize = 16;
 /// The expiry of keys that do not expire.
 pub(crate) const NEVER: u64 = u64::MAX;
-/// Stands for the expiry in an [`Deadline`] that only records when a value began.
-const BIRTH: u64 = 0;
 /// The latest possible expiry. It leaves room for the three marks in [`StringValue`].
 pub(crate) const LATEST: u64 = u64::MAX >> 3;
 /// The bits that mark a file and a text with chunks in [`StringValue`].
@@ -493,66 +480,6 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the expiry, or [`NEVER`].
-    pub(crate) fn expires_at(self) -> u64 {
-        let text = self.written().map_or(NEVER, StringValue::expires_at);
-        // Each write asks several times, and most values have no expiry.
-        let may_expire = |extras: &Extras| {
-            let all = extras.expires_at.inner();
-            all.len() > 1 || all.values().next().is_some_and(|deadline| deadline.at != BIRTH)
-        };
-        if text == NEVER && !self.extras.is_some_and(may_expire) { NEVER } else { self.resolve_expiry(text) }
-    }
-
-    /// Returns the one that applies of the text's expiry and those beside it.
-    #[inline(never)]
-    fn resolve_expiry(self, text: u64) -> u64 {
-        let (mut longest, mut birth) = (None, None);
-        self.deadlines().for_each(|deadline| match deadline.at {
-            BIRTH => birth = birth.max(Some(deadline.seen)),
-            // Two nodes may have set an expiry concurrently. The longer one counts.
-            at => longest = longest.max(Some(at)),
-        });
-        let deadline = longest.unwrap_or(text);
-        // A deadline that had passed when the value began was that of an earlier value.
-        if deadline == NEVER || birth.max(self.implicit_birth()) >= Some(deadline) { NEVER } else { deadline }
-    }
-
-    /// Returns the time at which `PFADD` has created the value, unless an expiry was set for that value.
-    fn implicit_birth(self) -> Option<u64> {
-        let birth = self.implicit_texts().map(|(time, _)| time.millis()).max()?;
-        self.deadlines().all(|deadline| deadline.seen < birth).then_some(birth)
-    }
-
-    /// Returns the expiries that apply to the value.
-    fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
-        let since = self.extras.map_or(0, |_| self.deadlines_since());
-        let all = self.extras.into_iter().flat_map(|extras| extras.expires_at.values());
-        all.filter(move |deadline| deadline.seen >= since)
-    }
-
-    /// Returns the earliest beginning that the writer of an expiry may have seen. A later SET has an
-    /// expiry of its own, or none, so an EXPIRE before it no longer applies.
-    fn deadlines_since(self) -> u64 {
-        self.written().filter(|text| !text.is_implicit()).map_or(0, |_| self.began())
-    }
-
-    /// Returns the time at which the value began.
-    pub(crate) fn began(self) -> u64 {
-        let seen = || self.extras?.expires_at.values().map(|deadline| deadline.seen).max();
-        match self.text.and_then(winner) {
-            Some((time, text)) if text.is_implicit() => seen().max(Some(time.millis())),
-            Some((time, text)) if text.terms & !CHUNKED != CONTINUED => Some(time.millis()),
-            _ => seen(),
-        }
-        .unwrap_or_default()
-    }
-
-    /// Returns true if there is an expiry or a time of creation beside the value.
-    pub(crate) fn has_deadline(self) -> bool {
-        self.extras.is_some_and(|extras| !extras.expires_at.is_empty())
-    }
-
     /// Returns the numbers that were added to the text.
     pub(crate) fn added(self) -> Option<&'a Added> {
         self.extras.map(|extras| &extras.added)
@@ -570,12 +497,6 @@ impl<'a> View<'a> {
     /// Returns true if a reader sees something.
     pub(crate) fn is_live(self, now: u64) -> bool {
         self.expires_at() > now && self.kind().is_some()
-    }
-
-    /// Returns an expiry that applies to the present value.
-    fn expiry(self, at: u64) -> Deadline {
-        let seen = self.deadlines().map(|deadline| deadline.seen).chain(self.implicit_birth());
-        Deadline { at, seen: seen.fold(self.began(), u64::max) }
     }
 }
 
@@ -596,7 +517,7 @@ pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
 /// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
 /// concurrent writes which have not seen it.
 pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
-    if !view(entry).deadlines().any(|deadline| deadline.at != BIRTH) || view(entry).expires_at() == NEVER {
+    if !view(entry).leaves_tombstone() {
         return clear(entry);
     }
     entry.text.clear();
@@ -607,15 +528,12 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
 /// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
 /// that another node sets concurrently.
 pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
-    let old = view(entry);
-    if old.kind().is_none() {
+    if view(entry).kind().is_none() {
         return set(entry, StringValue::new(bytes, NEVER));
     }
-    let is_set = old.expires_at() != NEVER || old.deadlines().any(|deadline| deadline.at == NEVER);
-    let deadline = old.expiry(if is_set { old.expires_at() } else { BIRTH });
+    carry_over(entry);
     replace_text(entry, StringValue { bytes: bytes.into(), terms: CONTINUED });
     clear_increments(entry);
-    entry.extras.edit(|extras| extras.expires_at.set(deadline));
 }
 
 /// Writes bytes into a text, which zeros lengthen as far as needed. The expiry stays.
@@ -630,8 +548,7 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
         // Pages apply to a text that was set, and not to one that is computed.
         rewrite(entry, text.into_bytes().into_owned());
     } else if expires_at != NEVER {
-        // Like each write that keeps a deadline, this one writes it again.
-        expire(entry, expires_at);
+        repeat_expiry(entry, expires_at);
     }
     if let Some(base) = entry.text.get().and_then(base_of) {
         entry.more.edit(|more| {
@@ -654,14 +571,6 @@ pub(crate) fn clear_increments(entry: &mut Handle<'_, Entry>) {
         extras.added.whole.reset();
         extras.added.parts.clear();
     });
-}
-
-/// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
-pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
-    if entry.text.is_empty() {
-        let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
-        entry.extras.edit(|extras| extras.expires_at.set(Deadline { at, seen: now }));
-    }
 }
 
 /// Replaces everything by a text.
@@ -704,20 +613,23 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
     }
 }
 
-/// Sets the expiry, or removes it with [`NEVER`].
-pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
-    let deadline = view(entry).expiry(at);
-    entry.extras.edit(|extras| extras.expires_at.set(deadline));
+/// Adds an integer or a decimal number. Adding 0 is an event too: it creates the number, and replaces no concurrent text.
+pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>) {
+    added.whole.add(whole);
+    match part {
+        Some(part) => added.parts.edit(|parts| Parts::add(parts, part)),
+        None if whole == 0 => added.whole.inner().add(0),
+        None => {}
+    }
 }
 
-/// Adds an integer or a decimal number.
-pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>) {
-    if whole != 0 {
-        added.whole.add(whole);
-    }
-    if let Some(part) = part {
-        added.parts.edit(|parts| Parts::add(parts, part));
-    }
+/// Returns true if a change adds or removes increments, of the value or of its members.
+pub(crate) fn changes_increments(change: &<Entry as Editable>::Change) -> bool {
+    let is_added = |added: &<Added as Editable>::Change| !added.is_empty();
+    let members =
+        change.more.get().into_iter().flat_map(|more| [Some(&more.hash), more.sorted.get()]).flatten();
+    let mut added = members.flat_map(|fields| fields.iter()).filter_map(|(_, field)| field.added.get());
+    added.any(is_added) || change.extras.get().is_some_and(|extras| is_added(&extras.added))
 }
 
 /// Sets a score, and returns it as it is read.

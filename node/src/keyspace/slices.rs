@@ -434,6 +434,7 @@ impl Keyspace {
         let before =
             if self.all[shard].is_merging() { joined.get(&shard).cloned() } else { joined.remove(&shard) };
         let Some(before) = before else { return };
+        self.invalidate_increments();
         let keys: Vec<Blob> = self.all[shard].take_merged_keys();
         self.rank_later(keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect());
         let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();

@@ -22,8 +22,8 @@ use super::Keyspace;
 use super::database::{Database, name_of};
 use super::entry::stream::{Contents, fill};
 use super::entry::{
-    Blob, Collections, Entry, NEVER, StringValue, View, copy, delete, edit_stream, expire, set, set_field,
-    view,
+    Blob, Collections, Entry, NEVER, StringValue, View, copy, delete, edit_stream, expire, repeat_expiry,
+    set, set_field, view,
 };
 use crate::error::Error;
 
@@ -110,9 +110,7 @@ impl Keyspace {
         self.events.pending.truncate(notifications);
     }
 
-    /// Writes to a key without changing its expiry. The expiry is written again beside the value:
-    /// if another node concurrently removes the expired key, this write survives the removal, and
-    /// must expire as well.
+    /// Writes to a key without changing its expiry, which it [repeats](repeat_expiry).
     pub(super) fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         let Ok(value) = self.try_update(key, |entry| Ok::<R, Infallible>(write(entry)));
         value
@@ -125,6 +123,8 @@ impl Keyspace {
         write: impl FnOnce(&mut Handle<'_, Entry>) -> Result<R, E>,
     ) -> Result<R, E> {
         let (is_sequential, writes) = (self.is_sequential, self.writes);
+        // While no other node has the original, a new one can replace it. That saves the memory for a second fact.
+        let keep_expiry = if self.is_alone { expire } else { repeat_expiry };
         let result = self.write(key, |entry| {
             let expires_at = if is_sequential { NEVER } else { view(entry).expires_at() };
             let value = write(entry)?;
@@ -132,7 +132,7 @@ impl Keyspace {
             if view(entry).kind().is_none() {
                 delete(entry);
             } else if expires_at != NEVER {
-                expire(entry, expires_at);
+                keep_expiry(entry, expires_at);
             }
             Ok(value)
         });

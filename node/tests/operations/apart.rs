@@ -45,6 +45,9 @@ const ROWS: &[Row] = &[
     ("", [("INCR k", "1"), ("INCR k", "1")], ("GET k", "2")),
     ("SET k 10", [("SET k 100", "OK"), ("INCRBY k 5", "15")], ("GET k", "105")),
     ("SET k 10", [("INCRBY k 5", "15"), ("SET k 100", "OK")], ("GET k", "105")),
+    ("", [("SET k 100", "OK"), ("INCRBY k 0", "0")], ("GET k", "100")),
+    ("", [("HSET k f 100", "1"), ("HINCRBY k f 0", "0")], ("HGET k f", "100")),
+    ("", [("ZADD k 100 a", "1"), ("ZINCRBY k 0 a", "0")], ("ZSCORE k a", "100")),
     ("SET k 10", [("DEL k", "1"), ("INCR k", "11")], ("GET k", "1")),
     ("", [("INCRBYFLOAT k 0.1", "0.1"), ("INCRBYFLOAT k 0.2", "0.2")], ("GET k", "0.3")),
     ("", [("HINCRBY k f 1", "1"), ("HINCRBY k f 2", "2")], ("HGET k f", "3")),
@@ -83,6 +86,9 @@ const ROWS: &[Row] = &[
     ("SET k a", [("EXPIRE k 5000", "1"), ("EXPIRE k 1000", "1")], ("EXPIRE k 4000 GT", "0")),
     ("SET k a EX 5000", [("PERSIST k", "1"), ("EXPIRE k 1000", "1")], ("TTL k", "-1")),
     ("SET k a", [("EXPIRE k 5000", "1"), ("SET k b", "OK")], ("TTL k", "-1")),
+    // Another write does not compete with it.
+    ("HSET k f 1; EXPIRE k 5000", [("EXPIRE k 1000", "1"), ("HSET k g 1", "1")], ("EXPIRE k 4000 GT", "1")),
+    ("SET k a EX 5000", [("EXPIRE k 1000", "1"), ("APPEND k b", "2")], ("EXPIRE k 4000 GT", "1")),
     // One key with two types.
     ("", [("SET k a", "OK"), ("SADD k x", "1")], ("TYPE k", "string")),
 ];

@@ -108,7 +108,8 @@ impl Clients {
                 !is_gone
                     && has_members(db, command, streams.as_ref(), key, reads)
                     && are_usable()
-                    && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
+                    && !(command.has(Flags::AWAITS_SORTED)
+                        && would_reset(db, session.database, &borrowed(args)))
             });
         let must_propose = db.is_strong() && session.blocked.as_ref().is_some_and(|it| it.command.is_write());
         let mut is_popping = false;

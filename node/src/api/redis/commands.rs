@@ -59,6 +59,7 @@ use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::error::Error;
+use crate::keyspace::database::Database;
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::decimal::{float, integer};
 use crate::system::allocated;
@@ -243,8 +244,9 @@ fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
 /// Runs a command that [may run](may_run).
 fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     // An earlier request of the same transaction may have changed what this one resets.
-    if call.session.is_in_transaction && would_reset(call.db, call.args) {
-        return Err(call.behind());
+    if call.session.is_in_transaction && would_reset(call.db, call.session.database, call.args) {
+        // `TRYAGAIN` would make a client repeat the other writes.
+        return Err(BEHIND.into());
     }
     if command.adds_data() {
         call.db.claim_arguments(call.args)?;
@@ -311,14 +313,20 @@ fn may_run(db: &Db, command: &Command, subcommand: Option<&impl AsRef<[u8]>>) ->
 }
 
 /// Returns true if a request would reset a counter or an expired value before the node has caught up.
-pub(crate) fn would_reset(db: &Db, args: &[&[u8]]) -> bool {
-    db.holds_resets() && find(args[0]).is_some_and(|command| command.would_reset(db, args, false))
+pub(crate) fn would_reset(db: &Db, selected: Database, args: &[&[u8]]) -> bool {
+    db.holds_resets()
+        && find(args[0])
+            .is_some_and(|command| command.accepts(args) && command.would_reset(db, selected, args, false))
 }
 
 /// Returns true if one of the requests of a transaction would.
-pub(super) fn would_any_reset(db: &Db, requests: &[Vec<Vec<u8>>]) -> bool {
+pub(super) fn would_any_reset(db: &Db, mut selected: Database, requests: &[Vec<Vec<u8>>]) -> bool {
     let resets = |request: &Vec<Vec<u8>>| {
-        find(&request[0]).is_some_and(|command| command.would_reset(db, &borrowed(request), true))
+        let Some(command) = find(&request[0]) else { return false };
+        if command.has(Flags::SELECT) {
+            selected = databases::database(&request[1]).unwrap_or(selected);
+        }
+        command.would_reset(db, selected, &borrowed(request), true)
     };
     db.holds_resets() && requests.iter().any(resets)
 }
@@ -396,12 +404,6 @@ impl Call<'_> {
             }
         }
         Ok(lease)
-    }
-
-    /// Returns the error for a write that would reset a key too early. `TRYAGAIN` would make a client repeat the
-    /// other writes of its transaction or script.
-    fn behind(&self) -> ErrorReply {
-        if self.session.is_in_transaction { BEHIND.into() } else { Error::Behind.into() }
     }
 
     /// Returns true if a script calls this command, and its time is over. Matching many keys takes long.

@@ -30,8 +30,8 @@ pub(super) struct Execution<'a> {
 impl Operation for Execution<'_> {
     fn would_reset(&self, db: &Db) -> bool {
         match &self.session.transaction {
-            Some(transaction) => commands::would_any_reset(db, &transaction.requests),
-            None => commands::would_reset(db, self.args),
+            Some(transaction) => commands::would_any_reset(db, self.session.database, &transaction.requests),
+            None => commands::would_reset(db, self.session.database, self.args),
         }
     }
 

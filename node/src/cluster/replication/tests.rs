@@ -396,9 +396,7 @@ fn an_older_copy_resets_only_its_own_increments_until_all_members_have_answered(
     increment(&mut sides[1], b"own");
     let ends = ends(&mut sides);
     pass_seconds(&mut sides, &ends);
-    let waits = |side: &Side, request: &str| {
-        crate::api::redis::would_reset(&side.db, &request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
-    };
+    let waits = returning::must_wait;
     for request in
         ["DEL own theirs", "SET theirs 1", "GETDEL theirs", "RENAME theirs x", "COPY own theirs", "FLUSHALL"]
     {

@@ -56,7 +56,7 @@ fn a_number_that_is_set_while_another_node_adds_counts_both() {
 
 #[test]
 fn an_appended_text_gets_a_concurrent_expiry() {
-    for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (NEVER, 5_000)] {
+    for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (9_000, 5_000), (NEVER, 5_000)] {
         let mut keys = two();
         keys[0]
             .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], first))));
@@ -87,4 +87,37 @@ fn an_expiry_applies_to_the_text_that_its_writer_has_seen() {
     keys[1].edit_at(2_600, |keys| write(keys, b"k", |entry| expire(entry, 2_700)));
     merge(&mut keys);
     assert_eq!(keys.each_ref().map(expires_at), [NEVER; 2], "the expiry was for the text before");
+}
+
+/// The oracle is a register that only the expiries of clients are written to.
+#[test]
+fn other_writes_never_change_which_expiry_applies() {
+    for seed in 0..200 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut first = Replica::<Entry>::new();
+        first.edit_at(1_000, |entry| set(entry, StringValue::new(&b"a"[..], 50_000)));
+        let mut nodes = [(); 3].map(|()| (first.fork(), Replica::<MvRegister<u64>>::new()));
+        for now in 1_001..1_050 {
+            let at = random.usize(..3);
+            let [(node, oracle), other] =
+                nodes.get_disjoint_mut([at, (at + random.usize(1..3)) % 3]).unwrap();
+            let old = node.view().expires_at();
+            match random.u8(..5) {
+                0 => {
+                    let new = random.choice([10_000, 30_000, 70_000, 90_000, NEVER]).unwrap();
+                    node.edit_at(now, |entry| expire(entry, new));
+                    oracle.edit_at(now, |register| register.set(new));
+                }
+                1 if old != NEVER => _ = node.edit_at(now, |entry| repeat_expiry(entry, old)),
+                2 => _ = node.edit_at(now, |entry| rewrite(entry, &b"b"[..])),
+                _ => _ = (node.join_ref(other.0.state()), oracle.join_ref(other.1.state())),
+            }
+            assert_eq!(
+                node.view().expires_at(),
+                oracle.values().max().map_or(50_000, |at| *at),
+                "seed {seed}"
+            );
+            assert!(node.extras.get().is_none_or(|extras| extras.expires_at.inner().len() <= 6));
+        }
+    }
 }

@@ -13,7 +13,7 @@ use rejoin::kernel::Handle;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{float, respelled};
-use crate::keyspace::entry::{Entry, Kind, NEVER, Part, StringValue, add, rewrite, set, view};
+use crate::keyspace::entry::{Entry, Kind, Part, add, rewrite, view};
 
 impl Keyspace {
     /// Adds an integer. Returns the sum.
@@ -52,10 +52,7 @@ impl Keyspace {
 }
 
 fn add_to_string(entry: &mut Handle<'_, Entry>, whole: i64, part: Option<Part>) {
-    if whole != 0 || part.is_some() {
+    if whole != 0 || part.is_some() || view(entry).kind().is_none() {
         entry.extras.edit(|extras| add(&mut extras.added, whole, part));
-    } else if view(entry).kind().is_none() {
-        // Adding 0 creates no event, but must create the key.
-        set(entry, StringValue::new(&b"0"[..], NEVER));
     }
 }

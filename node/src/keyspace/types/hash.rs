@@ -84,11 +84,8 @@ impl Keyspace {
 
     fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, Option<Part>), is_new: bool) {
         self.update_members(key, |more| {
-            if whole != 0 || part.is_some() {
+            if whole != 0 || part.is_some() || is_new {
                 more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
-            } else if is_new {
-                // Adding 0 creates no event, but must create the field.
-                set_field(&mut more.hash, field, &b"0"[..]);
             }
         });
     }

@@ -130,9 +130,8 @@ impl Keyspace {
         let [_, score] = self.update_sorted(key, |sorted| {
             let name = Blob::from(member);
             Sorted::edit(sorted, &name, |scores, _| {
-                // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
-                // creates no event.
-                if by.is_finite() && by != 0.0 {
+                // Infinity cannot be added as an event of its own, so it replaces the score.
+                if by.is_finite() && (by != 0.0 || old.is_none()) {
                     scores.entry(name.clone()).added.edit(|added| add(added, whole, Part::new(part)));
                 } else if old != Some(new) {
                     set_score(scores, member, new);

@@ -8,10 +8,10 @@ use super::{
     write,
 };
 use crate::api::redis::client::Step;
-use crate::cluster::catch_up::Effect;
 use crate::db::budget::size_of_value;
 use crate::db::request::ShardList;
 use crate::keyspace::database::{Database, name_of};
+use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::Sharding;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -19,16 +19,17 @@ pub(super) const COMMANDS: &[Command] = &[
     write("move", 3, ONE, move_key)
         .with(Flags::MOVES)
         .shards(|sharding, args| shards(sharding, args[1], args[1], &args[2..]))
+        .resets(Resets::Found(|args| vec![args[1].into(), target(args[1], &args[2..])]))
         .grows(Growth::Copy),
     write("copy", -3, TWO, copy)
         .shards(|sharding, args| shards(sharding, args[1], args[2], &args[3..]))
-        .resets(Resets::Others)
+        .resets(Resets::Found(|args| vec![target(args[2], &args[3..])]))
         .grows(Growth::Copy),
     write("swapdb", 3, NONE, swap).shards(|sharding, _| sharding.all().collect()).resets(Resets::Databases),
     write("flushdb", -1, NONE, |call| flush(call, &[call.session.database]))
         .with(Flags::FREES)
         .global(Split::Flush)
-        .resets(Resets::Everything),
+        .resets(Resets::Database),
     write("flushall", -1, NONE, |call| flush(call, &Database::all().collect::<Vec<_>>()))
         .with(Flags::FREES)
         .global(Split::Flush)
@@ -62,16 +63,18 @@ fn shards(sharding: Sharding, from: &[u8], to: &[u8], options: Args<'_>) -> Shar
     others.chain([from, to].map(|key| sharding.of(key))).collect()
 }
 
+/// Returns the key with the same name in the last database that some options name, if any.
+fn target(key: &[u8], options: Args<'_>) -> Blob {
+    let named = options.iter().rev().find_map(|word| database(word).ok());
+    (*named.unwrap_or(Database::of(key)).key(name_of(key))).into()
+}
+
 impl Call<'_> {
     /// Returns the key with the same name in a database, to replace its value.
-    fn target_in(&mut self, database: Database, key: &[u8]) -> Outcome<Vec<u8>> {
+    fn target_in(&mut self, database: Database, key: &[u8]) -> Vec<u8> {
         let key = database.key(name_of(key));
-        // The pipeline has checked only the keys among the arguments.
-        if self.db.would_reset(&key, &Effect::Replace) {
-            return Err(self.behind());
-        }
         self.db.keys.finish_removal(&key);
-        Ok(key.into())
+        key.into()
     }
 }
 
@@ -83,7 +86,7 @@ fn select(call: &mut Call<'_>) -> Outcome {
 
 fn move_key(call: &mut Call<'_>) -> Outcome {
     let from = call.args[1];
-    let to = call.target_in(database(call.args[2])?, from)?;
+    let to = call.target_in(database(call.args[2])?, from);
     if from == to {
         return Err("ERR source and destination objects are the same".into());
     }
@@ -105,10 +108,11 @@ fn copy(call: &mut Call<'_>) -> Outcome {
             _ => return Err(SYNTAX.into()),
         }
     }
-    let to = &call.target_in(target, call.args[2])?;
+    let to = &call.target_in(target, call.args[2]);
     if from == to {
         return Err("ERR source and destination objects are the same".into());
     }
+    super::count_reads(call, 1..2);
     // The target must not exist, unless the client replaces it.
     let is_done = claim_copy(call, from)? && (replaces || !call.db.keys.has(to));
     if is_done {

@@ -231,7 +231,7 @@ fn wait(call: &mut Call<'_>, wanted: &[u8], timeout: &[u8], has_disk: Option<boo
     // As in Redis, 0 means to wait without a limit.
     let timeout = if timeout == 0 { u64::MAX } else { timeout };
     let versions = call.db.keys.shards().iter().map(|shard| shard.version().clone()).enumerate();
-    let shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
+    let mut shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
     // A transaction cannot wait. Redis answers at once as well.
     if call.session.is_in_transaction {
         call.reply.waited(has_disk, 0);
@@ -240,6 +240,10 @@ fn wait(call: &mut Call<'_>, wanted: &[u8], timeout: &[u8], has_disk: Option<boo
     if let Some(strong) = call.db.strong() {
         call.reply.waited(has_disk, strong.replicas());
         return Ok(());
+    }
+    if shards.is_empty() && call.db.cache.is_none() && call.db.cluster.peers().len() < wanted {
+        // The client waits for further nodes to connect.
+        shards.insert(0, Version::new());
     }
     // Without writes, every connected node has everything.
     if shards.is_empty() {

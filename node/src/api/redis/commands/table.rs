@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use super::databases::database;
 use super::subcommands::Subcommands;
 use super::{Args, Call, Outcome, Split, positive};
 use crate::cluster::catch_up::Effect;
@@ -11,6 +12,8 @@ use crate::db::Db;
 use crate::db::budget::COPIES;
 use crate::db::request::ShardList;
 use crate::keyspace::coalescing::MAX_COALESCED_BYTES;
+use crate::keyspace::database::Database;
+use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::Sharding;
 
 pub(crate) struct Command {
@@ -109,8 +112,12 @@ pub(super) enum Resets {
     First,
     /// Those in the other keys. It only reads the first.
     Others,
+    /// Those in the keys that the function finds, which may be in other databases.
+    Found(fn(Args<'_>) -> Vec<Blob>),
+    /// Those in the selected database, or in all.
+    Database,
     Everything,
-    /// The same for a command that keeps the visible values, and would lose those that look expired.
+    /// Those in the databases that its arguments name. It keeps the visible values, and would lose those that look expired.
     Databases,
     /// None, since it adds nothing but a deadline to a visible key. The function returns true if that
     /// deadline has passed at a time.
@@ -353,7 +360,7 @@ impl Command {
     /// Returns true if a request would reset a counter before the node has caught up. The requests of a
     /// transaction are checked before the first one runs, so there a deadline that has passed counts as a
     /// removal: the next write would replace the key.
-    pub(super) fn would_reset(&self, db: &Db, args: Args<'_>, is_queued: bool) -> bool {
+    pub(super) fn would_reset(&self, db: &Db, selected: Database, args: Args<'_>, is_queued: bool) -> bool {
         if self.has(Flags::SCRIPT)
             && !matches!(self.resets, Resets::Nothing)
             && db.cluster.holds_scripts(&db.keys)
@@ -361,16 +368,22 @@ impl Command {
             return true;
         }
         let keys = self.keys_of(args);
-        let resets_any = |effect| {
-            let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());
-            all.any(|(key, _)| db.would_reset(key, &effect))
+        let has_counters = |database| {
+            let own = db.cluster.own_writers(&db.keys);
+            own.is_some_and(|own| db.keys.has_foreign_increments_in(database, own))
+        };
+        let replaces_any = |database: Database| {
+            let mut all = db.keys.shards().iter().flat_map(|shard| database.entries(shard, None));
+            has_counters(database) || all.any(|(key, _)| db.would_reset(key, &Effect::Add))
         };
         let (targets, effect) = match self.resets {
             Resets::Keys(effect) => (&keys[..], effect(args)),
             Resets::First => (&keys[..1], Effect::Replace),
             Resets::Others => (&keys[1..], Effect::Replace),
-            Resets::Everything => return !db.may_reset_all() && resets_any(Effect::Overwrite),
-            Resets::Databases => return resets_any(Effect::Replace),
+            Resets::Found(find) => return find(args).iter().any(|key| db.would_reset(key, &Effect::Replace)),
+            Resets::Database => return has_counters(selected),
+            Resets::Everything => return Database::all().any(has_counters),
+            Resets::Databases => return args[1..].iter().flat_map(|word| database(word)).any(replaces_any),
             Resets::Deadline(has_passed) if is_queued && has_passed(args, db.keys.now()) => {
                 (&keys[..], Effect::Delete)
             }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::api::redis::would_reset;
+use crate::keyspace::database::Database;
 
-fn must_wait(side: &Side, request: &str) -> bool {
-    would_reset(&side.db, &request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+pub(super) fn must_wait(side: &Side, request: &str) -> bool {
+    would_reset(&side.db, Database::default(), &request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
 /// Returns two nodes, that have just connected again. Both keys look expired on the second one. The first has
@@ -189,4 +190,21 @@ fn the_log_for_an_absent_member_can_be_given_up() {
         side.db.keys.replica(0).log_len().0
     };
     assert_eq!([false, true].map(|is_given_up| log_len(is_given_up) > 0), [true, false]);
+}
+
+#[test]
+fn an_older_copy_holds_only_the_requests_for_the_database_of_a_counter() {
+    let mut sides = [Side::new("a", &["b"]), Side::new("copy", &["a", "away"])];
+    sides[1].db.cluster.identity.copy_writers = Some([].into());
+    let second = Database::new(2).unwrap();
+    increment(&mut sides[0], &second.key(b"n"));
+    let ends = ends(&mut sides);
+    pass_seconds(&mut sides, &ends);
+    for request in ["COPY a n DB 2 REPLACE", "COPY a n DB 1 DB 2", "MOVE n 2", "SWAPDB 1 2", "FLUSHALL"] {
+        assert!(must_wait(&sides[1], request), "{request}");
+    }
+    for request in ["COPY a n", "COPY n a DB 2", "MOVE n 1", "SWAPDB 0 1", "FLUSHDB"] {
+        assert!(!must_wait(&sides[1], request), "{request}");
+    }
+    assert!(would_reset(&sides[1].db, second, &[b"FLUSHDB"]));
 }

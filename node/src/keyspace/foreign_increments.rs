@@ -1,0 +1,117 @@
+//! Finds the increments of other writers, which a node must not reset until it has [caught up](crate::cluster::catch_up).
+//!
+//! That lasts as long as a member is away, and each pop or script asks about its whole key. So the answers of long
+//! searches are cached. No write of this node can change one.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rejoin::{ReplicaId, Version};
+
+use super::Keyspace;
+use super::database::Database;
+use super::entry::{Added, Blob, View, changes_increments};
+
+/// The number of members from which on an answer is cached, and the maximum number of answers.
+const MIN_CACHED_MEMBERS: usize = 128;
+const MAX_CACHED_KEYS: usize = 10_000;
+
+/// For some keys, whether they have such increments.
+pub(super) type ForeignIncrements = RefCell<BTreeMap<Blob, bool>>;
+
+impl Keyspace {
+    /// Returns true if a key, or one of its members, has increments of other writers than `own`.
+    pub(crate) fn has_foreign_increments(
+        &self,
+        key: &[u8],
+        member: Option<&[u8]>,
+        own: &BTreeSet<u128>,
+    ) -> bool {
+        let Some(view) = self.view(key) else { return false };
+        let search = || self.search_increments(key, view, member, own);
+        if member.is_some() || view.len() < MIN_CACHED_MEMBERS || self.is_merging() {
+            return search();
+        }
+        let cached = self.foreign_increments.borrow().get(key).copied();
+        cached.unwrap_or_else(|| self.cache_increments(key, search()))
+    }
+
+    /// Does the same for all keys of a database. A held flush asks at each tick, and finds the same key again.
+    pub(crate) fn has_foreign_increments_in(&self, database: Database, own: &BTreeSet<u128>) -> bool {
+        if self.foreign_increments.borrow().iter().any(|(key, has)| *has && Database::of(key) == database) {
+            return true;
+        }
+        let mut all = self.all.iter().flat_map(|shard| database.entries(shard, None));
+        let found = all.find(|(key, entry)| self.search_increments(key, entry.peek().view(), None, own));
+        found.is_some_and(|(key, _)| self.cache_increments(key, true))
+    }
+
+    fn search_increments(
+        &self,
+        key: &[u8],
+        view: View<'_>,
+        member: Option<&[u8]>,
+        own: &BTreeSet<u128>,
+    ) -> bool {
+        let shard = &self.all[self.of(key)];
+        let is_foreign = |id: ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
+        view.increments(member).any(|added: &Added| shard.token_of(added).replicas().any(is_foreign))
+    }
+
+    fn cache_increments(&self, key: &[u8], has_foreign: bool) -> bool {
+        let mut all = self.foreign_increments.borrow_mut();
+        if all.len() >= MAX_CACHED_KEYS {
+            all.clear();
+        }
+        all.insert(key.into(), has_foreign);
+        has_foreign
+    }
+
+    /// Drops the answers that the writes of other nodes since `before` may have changed.
+    pub(super) fn invalidate_increments_since(&mut self, shard: usize, before: &Version) {
+        let all = self.foreign_increments.get_mut();
+        let Some(delta) = (!all.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
+            return all.clear();
+        };
+        let changed = delta.change().iter().filter(|(_, change)| changes_increments(change));
+        changed.for_each(|(key, _)| _ = all.remove(key));
+    }
+
+    pub(crate) fn invalidate_increments(&mut self) {
+        self.foreign_increments.get_mut().clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::types::zset::Condition;
+
+    #[test]
+    fn an_answer_is_cached_until_another_node_changes_an_increment() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
+        let mut after = |write: fn(&mut Keyspace)| {
+            write(&mut lima);
+            let before = oslo.watch(0);
+            oslo.all[0].apply(lima.all[0].since(&before).unwrap());
+            oslo.merged(0, &before);
+            let is_cached = !oslo.foreign_increments.get_mut().is_empty();
+            let has = oslo.has_foreign_increments(b"top", None, &BTreeSet::new());
+            let found = Database::all().filter(|it| oslo.has_foreign_increments_in(*it, &BTreeSet::new()));
+            assert_eq!(found.count(), usize::from(has));
+            (is_cached, has)
+        };
+        let fill = |keys: &mut Keyspace| {
+            (0..200).for_each(|n| _ = keys.set_scores(b"top", &[(1.0, &[n])], Condition::default()))
+        };
+        assert_eq!([after(fill), after(fill)], [(false, false), (true, false)]);
+        assert_eq!(
+            after(|keys| _ = keys.increment_score(b"top", b"new", 0.5, Condition::default())),
+            (false, true)
+        );
+        assert_eq!(after(|keys| keys.expire(b"top", keys.now + 1_000)), (true, true));
+        assert_eq!(after(|keys| _ = keys.remove_scores(b"top", &[b"new"], "zrem")), (false, false));
+    }
+}
