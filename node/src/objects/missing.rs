@@ -50,8 +50,7 @@ impl Objects {
     pub(super) async fn end_joins(self) {
         loop {
             sleep(JOIN_PAUSE).await;
-            if self.chunks.counts().missing == 0
-                && let Ok(Some(catch_up)) = self.handle.run(|db| db.cluster.last_catch_up()).await
+            if let Ok(Some(catch_up)) = self.handle.run(|db| db.cluster.last_catch_up()).await
                 && catch_up.lacks_chunks
             {
                 self.has_caught_up(catch_up).await;
