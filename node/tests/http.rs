@@ -120,6 +120,11 @@ fn a_batch_is_carried_out_as_a_whole_or_not_at_all() {
         assert!(!answer.contains("use GET"), "{wrong}: {answer}");
         assert_eq!(node.get("/replicate"), all, "{wrong}");
     }
+
+    let batch = r#"[{"method": "PUT", "path": "/v1/keys/name", "body": null},
+        {"method": "POST", "path": "/v1/count/new", "body": 1.0}, {"method": "POST", "path": "/v1/count/new", "body": null}]"#;
+    assert_eq!(node.ask("POST", "/v1/batch", "", batch).2, "[null, 1, 2]");
+    assert_eq!(node.get("/v1/keys/name"), "null");
 }
 
 #[test]

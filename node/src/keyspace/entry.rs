@@ -20,6 +20,7 @@ pub(crate) mod decimal;
 pub(crate) mod hyperloglog;
 mod item;
 mod list_position;
+mod number;
 pub(crate) mod pages;
 mod parts;
 pub(crate) mod registers;
@@ -37,10 +38,12 @@ pub(crate) use self::chunks::set_over_members;
 use self::chunks::{Chunks, Written, replace_text};
 use self::deadline::{Deadline, carry_over};
 pub(crate) use self::deadline::{begin, expire, repeat_expiry};
-use self::decimal::{Decimal, float, integer, is_fine, text_of};
+use self::decimal::{float, integer, is_fine, text_of};
 use self::hyperloglog::Register;
 pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
+use self::number::Addend;
+pub(crate) use self::number::Number;
 use self::pages::{MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
 pub(crate) use self::parts::Part;
 use self::parts::Parts;
@@ -138,8 +141,9 @@ pub(crate) const LATEST: u64 = u64::MAX >> 3;
 const FILE: u64 = 1 << 63;
 const CHUNKED: u64 = 1 << 62;
 /// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
+/// In place of an expiry it has the time of the `SET` that has begun that value, or 0, shifted left by two bits.
 const CONTINUED: u64 = FILE | 1;
-/// The terms of a text that `PFADD` has created. A continued text has no expiry, so that bit is free.
+/// The terms of a text that `PFADD` has created. A continued text leaves that bit free.
 const IMPLICIT: u64 = CONTINUED | 2;
 
 impl StringValue {
@@ -181,6 +185,16 @@ impl StringValue {
         self.terms == IMPLICIT
     }
 
+    /// Returns true if the text has begun a value with an expiry of its own, as that of a `SET` does.
+    fn is_set(&self) -> bool {
+        self.terms & CONTINUED != CONTINUED
+    }
+
+    /// Returns the time of the `SET` that has begun the value of a text which was written at `time`; 0 if none has.
+    fn set_at(&self, time: Ticks) -> u64 {
+        if self.is_set() { time.millis() } else { (self.terms & !(CONTINUED | CHUNKED)) >> 2 }
+    }
+
     /// Returns the bytes without the registers of an implicit text.
     fn base(&self) -> &[u8] {
         if self.is_implicit() { hyperloglog::EMPTY } else { &self.bytes }
@@ -192,7 +206,7 @@ impl StringValue {
 
     pub(crate) fn expires_at(&self) -> u64 {
         let expires_at = self.terms >> 1 & LATEST;
-        if expires_at == 0 || self.is_implicit() { NEVER } else { expires_at }
+        if expires_at == 0 || !self.is_set() { NEVER } else { expires_at }
     }
 }
 
@@ -228,18 +242,7 @@ impl Added {
         if let Some(sum) = self.to_integer(text) {
             return Some(itoa::Buffer::new().format(sum).into());
         }
-        let (number, parts) = (float(text)?, self.parts.get().map(Parts::sum).unwrap_or_default());
-        // Decimals give the same sum in any order. Very large numbers do not fit in one, and are
-        // added as floats.
-        let exact = || {
-            parts.exact()?.checked_add(Decimal::whole(self.whole.get())?)?.checked_add(Decimal::parse(text)?)
-        };
-        // As in Redis, the text of a sum has no exponent.
-        Some(exact().map_or_else(|| self.rounded(number).to_string(), |sum| sum.to_string()))
-    }
-
-    fn rounded(&self, number: f64) -> f64 {
-        number + self.whole.get() as f64 + self.parts.get().map_or(0.0, |parts| parts.sum().rounded())
+        Addend::of(self).to(text)
     }
 }
 
@@ -264,7 +267,10 @@ impl Field {
             return sum as f64;
         }
         let fine = float(text).filter(|number| is_fine(*number));
-        fine.map_or_else(|| float(&self.read()).unwrap_or_default(), |number| added.rounded(number))
+        fine.map_or_else(
+            || float(&self.read()).unwrap_or_default(),
+            |number| Addend::of(added).rounded(number),
+        )
     }
 }
 
@@ -407,12 +413,12 @@ impl<'a> View<'a> {
     /// Returns the text as an integer, with everything that was added; `None` if it is none.
     pub(crate) fn whole(self) -> Option<i64> {
         let added = self.added();
-        // The decimal parts may add up to an integer.
-        if added.is_some_and(|added| added.has_parts()) || self.has_text_parts() {
-            // No integer is that long, so a large text is not copied.
+        let is_simple = !added.is_some_and(Added::has_parts) && !self.has_text_parts();
+        let Some(text) = self.written().map_or(Some(0), |text| integer(&text.bytes)).filter(|_| is_simple)
+        else {
+            // Decimals may add up to an integer. None is that long, so a large text is not copied.
             return integer(&self.text()?.get(0..32));
-        }
-        let text = self.written().map_or(Some(0), |text| integer(&text.bytes))?;
+        };
         i64::try_from(i128::from(text) + added.map_or(0, |added| added.whole.get())).ok()
     }
 
@@ -480,6 +486,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Returns the length of the visible collection if it hides one of another type, which shows once it is empty.
+    pub(crate) fn len_over_hidden(self) -> Option<usize> {
+        let (more, sorted) = (self.more?, self.sorted().map_or(0, DotMap::len));
+        let all = [more.set.len(), more.hash.len(), more.list.len(), sorted, self.stream().is_some().into()];
+        let mut lengths = all.into_iter().filter(|len| *len > 0);
+        lengths.next().filter(|_| lengths.next().is_some())
+    }
+
     /// Returns the numbers that were added to the text.
     pub(crate) fn added(self) -> Option<&'a Added> {
         self.extras.map(|extras| &extras.added)
@@ -528,11 +542,9 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
 /// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
 /// that another node sets concurrently.
 pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
-    if view(entry).kind().is_none() {
-        return set(entry, StringValue::new(bytes, NEVER));
-    }
+    let terms = CONTINUED | view(entry).last_set_at() << 2;
     carry_over(entry);
-    replace_text(entry, StringValue { bytes: bytes.into(), terms: CONTINUED });
+    replace_text(entry, StringValue { bytes: bytes.into(), terms });
     clear_increments(entry);
 }
 

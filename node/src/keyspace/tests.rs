@@ -1,5 +1,6 @@
 use super::*;
-use crate::keyspace::entry::StringValue;
+use crate::keyspace::entry::decimal::integer;
+use crate::keyspace::entry::{NEVER, Number, StringValue};
 
 fn shards() -> Keyspace {
     Keyspace::new(Sharding::SIXTEEN)
@@ -67,4 +68,26 @@ fn a_random_key_is_uniform_among_many_that_have_expired() {
     assert_eq!(draws.len(), 20);
     let is_fair = |(key, count): (&&Blob, &u32)| shards.has(key) && (45..170).contains(count);
     assert!(draws.iter().all(is_fair), "{draws:?}");
+}
+
+#[test]
+fn a_dry_run_of_increments_has_their_results_and_their_errors() {
+    let long = format!("0.{}{}", "9".repeat(17), "0".repeat(100));
+    let short = "0 1 -1 0.5 1.0 -0 +5 007 1e308 -1e308 1e-20 9223372036854775807 1e19 1e21 -1e21 x";
+    let numbers: Vec<_> = short.split(' ').chain([&*long]).map(str::as_bytes).collect();
+    let (mut keys, mut random) = (shards(), fastrand::Rng::with_seed(1));
+    for round in 0..2_000 {
+        if round % 2 == 0 {
+            keys.set_string(b"n", StringValue::new(*random.choice(&numbers).unwrap(), NEVER));
+        }
+        let mut copy = Number::of(keys.view(b"n").unwrap());
+        for by in random.choose_multiple(&numbers, 3) {
+            let result = match integer(by) {
+                Some(by) => keys.increment(b"n", by).map(drop),
+                None => keys.increment_float(b"n", by).map(drop),
+            };
+            assert_eq!(format!("{:?}", copy.add(by)), format!("{result:?}"), "round {round}");
+            assert_eq!(Some(copy.read()), keys.text(b"n").unwrap(), "round {round}");
+        }
+    }
 }

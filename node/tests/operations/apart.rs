@@ -48,6 +48,7 @@ const ROWS: &[Row] = &[
     ("", [("SET k 100", "OK"), ("INCRBY k 0", "0")], ("GET k", "100")),
     ("", [("HSET k f 100", "1"), ("HINCRBY k f 0", "0")], ("HGET k f", "100")),
     ("", [("ZADD k 100 a", "1"), ("ZINCRBY k 0 a", "0")], ("ZSCORE k a", "100")),
+    ("", [("SET k 1.0", "OK"), ("INCR k", "1")], ("INCRBY k 0", "2")),
     ("SET k 10", [("DEL k", "1"), ("INCR k", "11")], ("GET k", "1")),
     ("", [("INCRBYFLOAT k 0.1", "0.1"), ("INCRBYFLOAT k 0.2", "0.2")], ("GET k", "0.3")),
     ("", [("HINCRBY k f 1", "1"), ("HINCRBY k f 2", "2")], ("HGET k f", "3")),
@@ -80,6 +81,7 @@ const ROWS: &[Row] = &[
     ("", [("SET k x", "OK"), ("PFADD k a", "1")], ("GET k", "x")),
     // Lists: all pushed items are kept.
     ("RPUSH k a", [("RPUSH k b", "2"), ("RPUSH k c", "2")], ("LLEN k", "3")),
+    ("RPUSH k a", [("DEL k; RPUSH k b", "1"), ("DEL k; RPUSH k b", "1")], ("LRANGE k 0 -1", "b b")),
     ("RPUSH k a", [("LSET k 0 b", "OK"), ("LSET k 0 c", "OK")], ("LRANGE k 0 -1", "c")),
     ("RPUSH k a b", [("LTRIM k 1 -1", "OK"), ("RPUSH k c", "3")], ("LRANGE k 0 -1", "b c")),
     // Expiry: the later time wins, unless a string is set.
@@ -89,6 +91,20 @@ const ROWS: &[Row] = &[
     // Another write does not compete with it.
     ("HSET k f 1; EXPIRE k 5000", [("EXPIRE k 1000", "1"), ("HSET k g 1", "1")], ("EXPIRE k 4000 GT", "1")),
     ("SET k a EX 5000", [("EXPIRE k 1000", "1"), ("APPEND k b", "2")], ("EXPIRE k 4000 GT", "1")),
+    ("", [("APPEND k a; EXPIRE k 5000", "1"), ("APPEND k b; APPEND k c", "2")], ("EXPIRE k 9000 NX", "0")),
+    ("", [("SET k a EX 5000; APPEND k b", "2"), ("APPEND k c", "1")], ("EXPIRE k 9000 NX", "0")),
+    (
+        "",
+        [("SET k 1; EXPIRE k 5000; APPEND k 1", "2"), ("INCR k; EXPIRE k 1000", "1")],
+        ("EXPIRE k 4000 GT", "0"),
+    ),
+    // Nor does it carry the old expiry into a new value.
+    ("SET k a EX 1000", [("SET k b EX 5000", "OK"), ("SET k c KEEPTTL", "OK")], ("EXPIRE k 4000 GT", "0")),
+    ("SET k a", [("SET k b EX 5000", "OK"), ("APPEND k c", "2")], ("EXPIRE k 9000 NX", "0")),
+    ("SET k a EX 1000", [("SET k b", "OK"), ("APPEND k c", "2")], ("TTL k", "-1")),
+    ("SADD k x; EXPIRE k 1000; SADD k2 y", [("RENAME k2 k", "OK"), ("SREM k z", "0")], ("TTL k", "-1")),
+    ("HSET k f 1; EXPIRE k 1000", [("DEL k; HSET k g 1", "1"), ("HSET k h 1", "1")], ("TTL k", "-1")),
+    ("PFADD k a; EXPIRE k 1000", [("DEL k; PFADD k b", "1"), ("PFADD k c", "1")], ("TTL k", "-1")),
     // One key with two types.
     ("", [("SET k a", "OK"), ("SADD k x", "1")], ("TYPE k", "string")),
 ];

@@ -166,8 +166,8 @@ fn ghost_expiry() {
     store.ask(0, "RPUSH s new; INCR t");
     store.agree();
     store.assert_all("MULTI; TTL s; TTL t; EXEC", "-1 -1");
-    // A concurrent write merges into a new value, with a deadline that has not passed.
-    store.assert_all("MULTI; SCARD u; EXPIRE u 1000 NX; EXEC", "2 0");
+    // A concurrent write merges into a new value, without the deadline of the old one.
+    store.assert_all("MULTI; SCARD u; TTL u; EXEC", "2 -1");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rejoin::kernel::Newtype;
 use rejoin::{Replica, Version};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
@@ -346,11 +346,16 @@ pub(super) struct Item {
     #[schema(examples("/v1/keys/name", "/v1/count/visits"))]
     pub(super) path: String,
     /// Any JSON value.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "even_null")]
     #[schema(value_type = serde_json::Value)]
     pub(super) body: Option<Box<RawValue>>,
     pub(super) expires: Option<f64>,
     pub(super) if_match: Option<String>,
+}
+
+/// Reads a body. `null` is a value too, which serde would take for a missing one.
+fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(json).map(Some)
 }
 
 pub(super) fn check_batch(parts: &RequestParts, items: &[Item]) -> Result<(), ApiError> {

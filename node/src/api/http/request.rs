@@ -29,8 +29,8 @@ use crate::db::budget::{Lease, size_of_all};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
-use crate::keyspace::entry::decimal::{Decimal, float, integer, respelled};
-use crate::keyspace::entry::{Kind, StringValue};
+use crate::keyspace::entry::decimal::{float, integer, respelled};
+use crate::keyspace::entry::{Kind, Number, StringValue};
 use crate::keyspace::ranks::Row;
 use crate::keyspace::types::list::{End, item};
 use crate::keyspace::types::zset::Condition;
@@ -187,7 +187,7 @@ fn number(content: Option<Content>, default: Option<&str>) -> Result<Vec<u8>, Ap
     let is_empty = match &content {
         None => true,
         Some(Content::Bytes(bytes)) => bytes.is_empty(),
-        Some(Content::Json(_)) => false,
+        Some(Content::Json(json)) => json.get() == "null",
     };
     if let Some(default) = default.filter(|_| is_empty) {
         return Ok(default.into());
@@ -241,58 +241,57 @@ pub(super) fn execute(
 /// The values that the keys will have after the requests that were checked so far.
 struct Checked<'a> {
     db: &'a Db,
-    values: HashMap<&'a [u8], Option<Found>>,
+    values: HashMap<&'a [u8], Option<Found<'a>>>,
     /// The keys that these requests write to. No token from before the batch covers that.
     written: HashSet<&'a [u8]>,
 }
 
-#[derive(Clone)]
-enum Found {
-    Text(Vec<u8>),
-    Other(Kind),
+enum Found<'a> {
+    Text(Number<'a>),
+    /// If it hides a collection of another type, with the number of members that it has at least.
+    Collection(Kind, Option<usize>),
+    /// A removal may have uncovered another value. Only a request that replaces the key is sure to succeed.
+    Unknown,
 }
 
-impl Found {
-    /// Returns a short text that is the same number, or none. The check needs no more.
-    fn text(text: &[u8]) -> Self {
-        let shortened = || float(text).map(|number| format!("{number:e}").into_bytes()).unwrap_or_default();
-        Found::Text(if text.len() <= 100 { text.to_vec() } else { shortened() })
-    }
-}
-
-impl Checked<'_> {
-    fn value(&self, key: &[u8]) -> Option<Found> {
-        if let Some(value) = self.values.get(key) {
-            return value.clone();
-        }
-        let entry = self.db.keys.peek(key)?;
-        let view = entry.view();
-        let text = view.read().map(|text| Found::text(&text));
-        text.or_else(|| view.kind().map(Found::Other))
+impl<'a> Checked<'a> {
+    fn take_value(&mut self, key: &[u8]) -> Option<Found<'a>> {
+        self.values.remove(key).unwrap_or_else(|| {
+            let entry = self.db.keys.peek(key)?;
+            Some(match entry.view().kind()? {
+                Kind::Text => Found::Text(Number::of(entry.view())),
+                kind => Found::Collection(kind, entry.view().len_over_hidden()),
+            })
+        })
     }
 
     /// Returns the value that a request will leave.
-    fn check(&self, request: &Request) -> Result<Option<Found>, ApiError> {
-        Ok(match &request.act {
+    fn check(&mut self, Request { key, act, .. }: &'a Request) -> Result<Option<Found<'a>>, ApiError> {
+        let add = |mut number: Number<'a>, by| number.add(by).map(|()| Some(Found::Text(number)));
+        Ok(match act {
             Act::Put(text, over) => {
-                self.check_token(&request.key, over.as_ref())?;
-                Some(Found::text(&text.bytes))
+                self.check_token(key, over.as_ref())?;
+                Some(Found::Text(Number::new(&text.bytes)))
             }
             Act::Delete(over) => {
-                self.check_token(&request.key, over.as_ref())?;
+                self.check_token(key, over.as_ref())?;
                 // A text that the token does not cover stays.
-                let is_stale = |over: &Version| !over.covers(&self.db.keys.token(&request.key));
-                self.value(&request.key)
-                    .filter(|_| over.as_ref().is_some_and(is_stale))
-                    .map(|_| Found::text(b""))
+                let is_stale =
+                    |over: &Version| self.db.keys.has(key) && !over.covers(&self.db.keys.token(key));
+                over.as_ref().is_some_and(is_stale).then_some(Found::Unknown)
             }
-            act => match (self.value(&request.key), act) {
-                // A missing count is 0, so it becomes the number that is added.
-                (None, Act::Increment(by)) => Some(Found::Text(by.clone())),
-                (None, _) => act.adds_data().then_some(Found::Other(act.kind())),
-                (Some(Found::Text(text)), Act::Increment(by)) => Some(Found::Text(sum(&text, by)?)),
-                (Some(Found::Text(text)), Act::Count) => Some(Found::Text(finite(&text)?.into())),
-                (Some(Found::Other(kind)), _) if kind == act.kind() => Some(Found::Other(kind)),
+            _ => match (self.take_value(key), act) {
+                (None, Act::Increment(by)) => add(Number::new(b"0"), by)?,
+                (None, _) => act.adds_data().then_some(Found::Collection(act.kind(), None)),
+                (Some(Found::Text(number)), Act::Increment(by)) => add(number, by)?,
+                (Some(Found::Text(number)), Act::Count) => {
+                    finite(&number.read())?;
+                    Some(Found::Text(number))
+                }
+                (Some(Found::Collection(kind, len)), _) if kind == act.kind() => {
+                    let len = len.map(|len| len - usize::from(matches!(act, Act::Remove(_) | Act::Pop(_))));
+                    Some(if len == Some(0) { Found::Unknown } else { Found::Collection(kind, len) })
+                }
                 _ => return Err(Error::WrongType.into()),
             },
         })
@@ -314,21 +313,6 @@ impl Checked<'_> {
 /// Returns a text that is a finite number.
 fn finite(text: &[u8]) -> Result<&[u8], Error> {
     Some(text).filter(|text| float(text).is_some_and(f64::is_finite)).ok_or(Error::NotNumber)
-}
-
-/// Returns the sum of two numbers, or the error that the increment would return.
-fn sum(text: &[u8], by: &[u8]) -> Result<Vec<u8>, Error> {
-    if let Some(by) = integer(by) {
-        let sum = integer(text).ok_or(Error::NotInteger)?.checked_add(by).ok_or(Error::Overflow)?;
-        return Ok(sum.to_string().into());
-    }
-    let rounded = float(text).zip(float(by)).map(|(old, by)| old + by).ok_or(Error::NotNumber)?;
-    if !rounded.is_finite() {
-        return Err(Error::NotFinite);
-    }
-    // The sum of decimal numbers is exact, and a float may round it to an integer.
-    let exact = Decimal::parse(text).zip(Decimal::parse(by)).and_then(|(old, by)| old.checked_add(by));
-    Ok(exact.map_or_else(|| format!("{rounded:e}"), |sum| sum.to_string()).into())
 }
 
 impl Request {

@@ -2,7 +2,7 @@
 //!
 //! A write that keeps an expiry *repeats* it: if another node purges the key concurrently, the write survives, and must
 //! expire as well. A repetition leaves the original in place, and applies only without one. So it does not undo a
-//! concurrent `EXPIRE`, which has replaced that original.
+//! concurrent `EXPIRE`, which has replaced that original. Nor does it apply to a value that has begun later.
 //!
 //! | one node | another node, concurrently | both read |
 //! |---|---|---|
@@ -11,11 +11,14 @@
 //! | `EXPIRE k 10`, `DEL k` | `INCR k` | 1, until the deadline: a removal leaves it as a tombstone |
 //! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 //! | `EXPIRE k 10` | `INCR k`, which repeats an earlier expiry | the sum, for 10 seconds |
+//! | `DEL k`, `SADD k a` | `SADD k b`, which repeats an earlier expiry | both, without an expiry |
+//! | `SET k a EX 60` | a later `APPEND k b` | the appended text, for 60 seconds |
 
+use rejoin::causality::Ticks;
+use rejoin::element;
 use rejoin::kernel::{Handle, Newtype};
-use rejoin::{DotStore, element};
 
-use super::{CHUNKED, CONTINUED, Entry, Extras, NEVER, StringValue, View, view, winner};
+use super::{Entry, Extras, NEVER, StringValue, View, view, winner};
 
 /// Stands for the expiry in a [`Deadline`] that only records when a value began.
 const BIRTH: u64 = 0;
@@ -47,7 +50,7 @@ impl Deadline {
 impl<'a> View<'a> {
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn expires_at(self) -> u64 {
-        let text = self.written().map_or(NEVER, StringValue::expires_at);
+        let text = self.last_set().map_or(NEVER, |(_, text)| text.expires_at());
         // Each write asks several times, and most values have no expiry.
         let may_expire = |extras: &Extras| {
             let all = extras.expires_at.inner();
@@ -64,14 +67,18 @@ impl<'a> View<'a> {
             began = began.max(deadline.seen());
             match deadline.at {
                 BIRTH => birth = birth.max(Some(deadline.seen())),
-                at if deadline.is_repeated() => repeated = repeated.max(Some(at)),
+                at if deadline.is_repeated() => repeated = repeated.max(Some((deadline.seen(), at))),
                 // Two nodes may have set an expiry concurrently. The longer one counts.
                 at => set = set.max(Some(at)),
             }
         });
+        let birth = birth.max(self.implicit_birth());
+        // The expiry of a SET is only left as a repetition once its text is continued.
+        let applies = |seen: u64| seen == began && Some(seen) >= birth || self.last_set_at() > 0;
+        let repeated = repeated.filter(|(seen, _)| applies(*seen)).map(|(_, at)| at);
         let deadline = set.filter(|at| *at > began).or(set.max(repeated)).unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
-        if deadline == NEVER || birth.max(self.implicit_birth()) >= Some(deadline) { NEVER } else { deadline }
+        if deadline == NEVER || birth >= Some(deadline) { NEVER } else { deadline }
     }
 
     /// Returns the time at which `PFADD` has created the value, unless an expiry was set for that value.
@@ -82,24 +89,34 @@ impl<'a> View<'a> {
 
     /// Returns the expiries that apply to the value.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
-        let since = self.extras.map_or(0, |_| self.deadlines_since());
+        let since = self.extras.map_or(0, |_| self.last_set_at());
         let all = self.extras.into_iter().flat_map(|extras| extras.expires_at.values());
         all.filter(move |deadline| deadline.seen() >= since)
     }
 
-    /// Returns the earliest beginning that the writer of an expiry may have seen. A later SET has an
-    /// expiry of its own, or none, so an EXPIRE before it no longer applies.
-    fn deadlines_since(self) -> u64 {
-        self.written().filter(|text| !text.is_implicit()).map_or(0, |_| self.began())
+    /// Returns the text of the latest SET, or one that continues it. A concurrent APPEND may have won over it, and
+    /// then keeps its expiry.
+    fn last_set(self) -> Option<&'a (Ticks, StringValue)> {
+        let mut all = self.text?.inner().values();
+        if self.text?.inner().len() == 1 {
+            return all.next();
+        }
+        all.max_by_key(|(time, text)| (text.set_at(*time), text.is_set(), *time))
+    }
+
+    /// Returns the time of the SET that has begun the value, or 0. It has an expiry of its own, or none, so an EXPIRE
+    /// that has not seen it no longer applies.
+    pub(super) fn last_set_at(self) -> u64 {
+        self.last_set().map_or(0, |(time, text)| text.set_at(*time))
     }
 
     /// Returns the time at which the value began.
     pub(crate) fn began(self) -> u64 {
         let seen = || self.extras?.expires_at.values().map(|deadline| deadline.seen()).max();
         match self.text.and_then(winner) {
+            Some((time, text)) if text.is_set() => Some(time.millis()),
             Some((time, text)) if text.is_implicit() => seen().max(Some(time.millis())),
-            Some((time, text)) if text.terms & !CHUNKED != CONTINUED => Some(time.millis()),
-            _ => seen(),
+            _ => seen().max(Some(self.last_set_at())),
         }
         .unwrap_or_default()
     }
@@ -121,9 +138,9 @@ impl<'a> View<'a> {
     }
 }
 
-/// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
+/// Records when a new value began, so that no earlier deadline applies to it. The text of a SET or a PFADD has its own time.
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
-    if entry.text.is_empty() {
+    if view(entry).written().is_none_or(|text| !text.is_set() && !text.is_implicit()) {
         let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
         entry.extras.edit(|extras| extras.expires_at.set(Deadline { at, seen: now }));
     }
@@ -137,7 +154,7 @@ pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
 
 /// Repeats the present expiry.
 pub(crate) fn repeat_expiry(entry: &mut Handle<'_, Entry>, at: u64) {
-    let (Deadline { seen, .. }, since) = (view(entry).expiry(at), view(entry).deadlines_since());
+    let (Deadline { seen, .. }, since) = (view(entry).expiry(at), view(entry).last_set_at());
     let is_replaced = |old: &Deadline| old.is_repeated() || old.at <= seen || old.seen() < since;
     let new = Deadline { at, seen: seen | REPEATED };
     entry.extras.edit(|extras| extras.expires_at.inner().write_where(new, is_replaced));
@@ -148,7 +165,7 @@ pub(super) fn carry_over(entry: &mut Handle<'_, Entry>) {
     let (old, at) = (view(entry), view(entry).expires_at());
     if at != NEVER || old.deadlines().any(|deadline| deadline.at == NEVER) {
         repeat_expiry(entry, at)
-    } else {
+    } else if old.written().is_some_and(StringValue::is_implicit) {
         expire(entry, BIRTH)
     }
 }

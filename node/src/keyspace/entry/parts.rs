@@ -7,6 +7,7 @@ use rejoin::observe::{Comparison, Diff, Observe};
 use rejoin::{DotStore, Edit, Total, element};
 
 use super::decimal::{Decimal, Sum, coarse, float};
+use crate::error::Error;
 
 /// The fewest numbers whose sum is kept. Adding up fewer is as fast.
 const MIN_SUMMED: usize = 4;
@@ -36,6 +37,12 @@ impl Part {
         }
     }
 
+    /// Does the same, but fails unless the sum with the old text is a finite number.
+    pub(crate) fn for_sum(old: &[u8], text: &[u8]) -> Result<Option<Self>, Error> {
+        let (old, by) = float(old).zip(float(text)).ok_or(Error::NotNumber)?;
+        (old + by).is_finite().then(|| Part::parse(text)).ok_or(Error::NotFinite)
+    }
+
     fn of(sum: Sum) -> Self {
         let number = sum.rounded();
         if Sum::from_iter([number]) == sum {
@@ -45,7 +52,7 @@ impl Part {
         }
     }
 
-    fn add_to(&self, sum: &mut Sum) {
+    pub(super) fn add_to(&self, sum: &mut Sum) {
         match self {
             Part::Number(number) => sum.add(number.get()),
             Part::Sum(other) => sum.add_sum(other),

@@ -121,3 +121,44 @@ fn other_writes_never_change_which_expiry_applies() {
         }
     }
 }
+
+#[test]
+fn a_write_keeps_the_expiry_of_any_merged_value() {
+    for seed in 0..500 {
+        let (mut random, mut nodes) =
+            (fastrand::Rng::with_seed(seed), [(); 3].map(|()| Replica::<Entry>::new()));
+        for now in 1_000..1_040 {
+            let at = random.usize(..3);
+            let [node, other] = nodes.get_disjoint_mut([at, (at + random.usize(1..3)) % 3]).unwrap();
+            let (old, is_live) = (node.view().expires_at(), node.view().is_live(now));
+            let new = random.choice([now + 3, now + 10, 30_000, 70_000, NEVER]).unwrap();
+            let step = random.u8(..9);
+            if step > 5 {
+                node.join_ref(other.state());
+                continue;
+            }
+            node.edit_at(now, |entry| {
+                if !is_live {
+                    clear(entry);
+                }
+                match step {
+                    0 => set(entry, StringValue::new(&b"1"[..], new)),
+                    1 if is_live => expire(entry, new),
+                    2 => return delete(entry),
+                    3 | 4 => rewrite(entry, &b"2"[..]),
+                    _ if is_live && old != NEVER => repeat_expiry(entry, old),
+                    _ => entry.extras.edit(|extras| add(&mut extras.added, 1, None)),
+                }
+                if !is_live {
+                    begin(entry, now);
+                }
+                let expected = match (step, is_live) {
+                    (0, _) | (1, true) => new,
+                    (_, true) => old,
+                    (_, false) => NEVER,
+                };
+                assert_eq!(view(entry).expires_at(), expected, "seed {seed}");
+            });
+        }
+    }
+}

@@ -12,7 +12,7 @@ use rejoin::kernel::Handle;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal::{float, respelled};
+use crate::keyspace::entry::decimal::respelled;
 use crate::keyspace::entry::{Entry, Kind, Part, add, rewrite, view};
 
 impl Keyspace {
@@ -35,13 +35,7 @@ impl Keyspace {
     /// Adds a decimal number. Returns the sum, which is exact where a float would be rounded.
     pub(crate) fn increment_float(&mut self, key: &[u8], by: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
         let old = self.text(key)?;
-        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::NotNumber)?
-            + float(by).ok_or(Error::NotNumber)?)
-        .is_finite()
-        {
-            return Err(Error::NotFinite);
-        }
-        let by = Part::parse(by);
+        let by = Part::for_sum(old.as_deref().unwrap_or(b"0"), by)?;
         match old.filter(|_| by.is_none()).and_then(|old| respelled(&old)) {
             Some(text) => self.write(key, |entry| rewrite(entry, text.into_bytes())),
             None => self.update(key, |entry| add_to_string(entry, 0, by)),
