@@ -408,7 +408,7 @@ fn clients_that_misbehave_are_stopped_and_forgotten() {
     }
     // `EXEC` ends the transaction, even if its own arguments are wrong.
     assert_eq!(client.ask("MULTI"), "+OK");
-    assert!(client.ask("EXEC now").starts_with("-ERR wrong number"));
+    assert!(client.ask("EXEC now").starts_with("-EXECABORT"));
     assert_eq!(client.ask("PING"), "+PONG");
     drop(node);
 }

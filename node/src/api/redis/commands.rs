@@ -170,6 +170,10 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         if call.session.found.is_some_and(|command| command.has(Flags::EXEC)) {
             call.session.transaction = None;
             call.session.watched.clear();
+            return Err(
+                "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"
+                    .into(),
+            );
         }
         return Err(unknown(call.args));
     };

@@ -86,11 +86,15 @@ impl Keyspace {
     pub(crate) fn patch_string(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) {
         // Equal bits are written too, since they must win over a concurrent write. Redis announces only a change.
         let has_bytes = |old: Text<'_>| patches.iter().all(|(at, new)| old.get(*at..at + new.len()) == *new);
-        let is_silent = self.events.is_enabled(b'$')
+        let watch = self.changes.take_watch(key);
+        let is_silent = (watch.is_some() || self.events.is_enabled(b'$'))
             && event == "setbit"
             && self.string(key).ok().flatten().is_some_and(has_bytes);
         self.begin_rewrite(key);
         self.write(key, |entry| patch(entry, patches));
+        if let Some(watch) = watch {
+            self.changes.resume(key, watch, !is_silent);
+        }
         if !is_silent {
             self.notify(b'$', event, key);
         }

@@ -206,7 +206,10 @@ fn client(call: &mut Call<'_>) -> Outcome {
             call.reply.ok();
         }
         // No client is evicted here, and each read counts as a use.
-        ("no-evict" | "no-touch", [_]) => call.reply.ok(),
+        ("no-evict" | "no-touch", [_]) => match call.word(2).as_str() {
+            "on" | "off" => call.reply.ok(),
+            _ => return Err(SYNTAX.into()),
+        },
         // -1 means that client-side caching is off.
         ("getredir", []) => call.reply.number(-1),
         ("trackinginfo", []) => {

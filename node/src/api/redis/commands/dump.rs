@@ -371,13 +371,23 @@ pub(super) fn restored_size(payload: &[u8]) -> usize {
 
 fn restore(call: &mut Call<'_>) -> Outcome {
     let (key, mut replaces, mut unit) = (call.args[1], false, Unit::Millis);
-    let mut rest = call.args[4..].iter();
+    let (mut rest, mut hint) = (call.args[4..].iter(), None);
     while let Some(word) = rest.next() {
         match word.to_ascii_lowercase().as_slice() {
             b"replace" => replaces = true,
             b"absttl" => unit = Unit::MillisAt,
             // These guide eviction, for which the key counts as just used.
-            b"idletime" | b"freq" => _ = super::positive(rest.next().ok_or(SYNTAX)?)?,
+            name @ (b"idletime" | b"freq")
+                if hint.replace(word).is_none_or(|old| old.eq_ignore_ascii_case(name)) =>
+            {
+                match (name, super::whole(rest.next().ok_or(SYNTAX)?)?) {
+                    (b"freq", ..0 | 256..) => {
+                        return Err("ERR Invalid FREQ value, must be >= 0 and <= 255".into());
+                    }
+                    (_, ..0) => return Err("ERR Invalid IDLETIME value, must be >= 0".into()),
+                    _ => {}
+                }
+            }
             _ => return Err(SYNTAX.into()),
         }
     }

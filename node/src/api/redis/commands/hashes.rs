@@ -163,6 +163,9 @@ pub(super) fn sample_options(call: &Call<'_>, option: Option<&str>) -> Outcome<O
     if count < -MAX_SAMPLES {
         return Err(format!("ERR value is out of range: a negative count is at least -{MAX_SAMPLES}").into());
     }
+    if with_values && count > i64::MAX / 2 {
+        return Err("ERR value is out of range".into());
+    }
     Ok(Some((count, with_values)))
 }
 

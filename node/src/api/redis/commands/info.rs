@@ -30,7 +30,13 @@ pub(super) const COMMANDS: &[Command] = &[
         Ok(())
     }),
     other("save", 1, |call| saved(call, "OK")).with(Flags::ADMIN).with(Flags::NO_MULTI),
-    other("bgsave", -1, |call| saved(call, "Background saving started")).with(Flags::ADMIN),
+    other("bgsave", -1, |call| {
+        if call.args.len() > 2 || call.args.len() == 2 && call.word(1) != "schedule" {
+            return Err(SYNTAX.into());
+        }
+        saved(call, "Background saving started")
+    })
+    .with(Flags::ADMIN),
     other("bgrewriteaof", 1, |call| saved(call, "Background append only file rewriting started"))
         .with(Flags::ADMIN),
     other("shutdown", -1, shut_down).with(Flags::ADMIN).with(Flags::NO_MULTI),

@@ -17,7 +17,7 @@ use rejoin::kernel::{DotMap, Newtype};
 pub(crate) use self::cursors::Cursors;
 use self::cursors::{Cursor, portable};
 use super::sets::sort_integers;
-use super::{Call, Command, Flags, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
+use super::{Call, Command, Flags, NONE, ONE, Outcome, SYNTAX, matches, read, whole};
 use crate::api::redis::lua::Deadline;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
@@ -117,7 +117,7 @@ impl<'a> Page<'a> {
             match pair {
                 [word, pattern] if word.eq_ignore_ascii_case(b"match") => page.pattern = Some(pattern),
                 [word, count] if word.eq_ignore_ascii_case(b"count") => {
-                    page.max = positive(count)?;
+                    page.max = whole(count)?.try_into().unwrap_or_default();
                     if page.max == 0 {
                         return Err(SYNTAX.into());
                     }

@@ -174,6 +174,8 @@ fn a_watch_ends_exactly_if_a_reader_could_see_a_change() {
         ("HSET k f a; EXPIRE k 100", "HDEL k g", false, "PONG"),
         ("ZADD k 1 a", "ZADD k 1 a", false, "PONG"),
         ("ZADD k 1 a", "ZADD k 2 a", false, "*-1"),
+        ("SETBIT k 1 1", "SETBIT k 1 1", false, "PONG"),
+        ("SETBIT k 1 1", "SETBIT k 2 1", false, "*-1"),
         ("PFADD k a", "PFADD k a", false, "PONG"),
         ("PFADD k a", "PFMERGE k", false, "PONG"),
         ("PFADD k a", "PFADD k b", true, "*-1"),
