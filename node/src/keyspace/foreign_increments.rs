@@ -1,7 +1,7 @@
 //! Finds the increments of other writers, which a node must not reset until it has [caught up](crate::cluster::catch_up).
 //!
-//! That lasts as long as a member is away, and each pop or script asks about its whole key. So the answers of long
-//! searches are cached. No write of this node can change one.
+//! The catch-up lasts as long as a member is away, and each pop or script checks its whole key. [`ForeignIncrements`]
+//! therefore caches the answers for large keys. Local writes cannot change an answer.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
