@@ -14,6 +14,12 @@ use crate::keyspace::members::{NodeId, Topic};
 
 /// The least number of new events for which a shard is settled.
 pub(super) const MIN_EVENTS: usize = 32;
+/// The milliseconds between two settlings of a shard. Each visits all counters with unsettled increments, also those
+/// whose increments are not stable yet. At every tick that was three visits for an increment.
+const INTERVAL: u64 = 1_000;
+/// A shard is settled earlier once it has an event for this many bytes of the log's limit. An unsettled increment
+/// takes up to a fifth of that.
+const LOG_BYTES_PER_EVENT: u64 = 1 << 10;
 
 /// The number of unsettled events from which on a node posts its versions, and the milliseconds between two posts.
 const MIN_POSTED_EVENTS: u128 = 1_000;
@@ -26,6 +32,8 @@ type Posted = (u64, Vec<Version>);
 pub(super) struct Stability {
     /// The shard that is examined first.
     next: usize,
+    /// The monotonic time from which on few events suffice for the next settling.
+    due_at: u64,
     /// The retired nodes, and the version of the list at their last change.
     retired: (Vec<NodeId>, Version),
     /// True if peers may have reported their versions before they knew of a retirement.
@@ -51,6 +59,9 @@ impl Cluster {
         if !links.all.values().filter(|open| self.members.contains_key(&open.peer.id)).all(is_informed) {
             return false;
         }
+        let many =
+            if self.uptime < self.stability.due_at { keys.log_bytes().1 / LOG_BYTES_PER_EVENT } else { 0 };
+        let min_events = u128::from(many).max(MIN_EVENTS as u128);
         for shard in (self.stability.next..shards).chain(0..self.stability.next) {
             let all = keys.replica(shard).version().clone();
             let all = posted.iter().fold(all, |all, versions| all.intersection(&versions[shard]));
@@ -66,7 +77,7 @@ impl Cluster {
                 let missing = stable.difference(met);
                 stable.subtract(&missing);
             }
-            if stable.difference(replica.state().horizon()).dot_count() >= MIN_EVENTS as u128 {
+            if stable.difference(replica.state().horizon()).dot_count() >= min_events {
                 // A peer may have received a deletion from the retired node after its report. New
                 // connections begin with new reports.
                 if std::mem::take(&mut self.stability.has_old_reports) {
@@ -80,6 +91,7 @@ impl Cluster {
                 keys.changed(shard);
                 keys.review(shard);
                 self.stability.next = (shard + 1) % shards;
+                self.stability.due_at = self.uptime + INTERVAL / shards as u64;
                 return true;
             }
         }

@@ -431,13 +431,13 @@ fn the_reports_of_an_older_copy_settle_nothing() {
 #[test]
 fn settling_visits_only_the_counters_that_have_changed() {
     let mut side = Side::new("alone", &[]);
-    side.pass_second();
     // A single increment has nothing to be combined with.
     for n in (0..2_000_u16).chain(0..2_000) {
         side.db.keys.increment_field(b"hash", &n.to_be_bytes(), 1).unwrap();
     }
     let steps = |side: &mut Side| {
         (0..MIN_EVENTS).for_each(|_| _ = side.db.keys.increment_field(b"hash", b"hot", 1));
+        side.pass_second();
         assert!(side.db.cluster.settle(&mut side.db.keys));
         std::iter::from_fn(|| side.db.keys.has_work().then(|| side.db.keys.work(0, true))).count()
     };
@@ -445,6 +445,21 @@ fn settling_visits_only_the_counters_that_have_changed() {
     assert!(steps(&mut side) <= 3, "only the increments of one field");
     let hot = side.db.keys.hash(b"hash").unwrap().unwrap().get(&b"hot"[..]).unwrap();
     assert_eq!((&*hot.read(), hot.added.get().unwrap().len()), (&b"64"[..], 1));
+}
+
+#[test]
+fn a_shard_is_settled_once_a_second_or_after_many_events() {
+    let mut side = Side::new("alone", &[]);
+    side.db.keys.bound_buffers(Some(8 << 20), 0);
+    let settled = [(1_000, 32), (999, 1_000), (1, 0), (0, 1_023), (0, 1)].map(|(millis, increments)| {
+        side.db.cluster.uptime += millis;
+        (0..increments).for_each(|_| increment(&mut side, b"n"));
+        while side.db.keys.has_work() {
+            side.db.keys.work(0, true);
+        }
+        side.db.cluster.settle(&mut side.db.keys)
+    });
+    assert_eq!(settled, [true, false, true, false, true]);
 }
 
 #[test]
