@@ -259,6 +259,13 @@ impl Field {
         read(self.text.get().map(|text| &**text), self.added.get()).unwrap_or_default()
     }
 
+    /// Returns the value as an integer; `None` if it is none.
+    pub(crate) fn whole(&self) -> Option<i64> {
+        let text = self.text.get().map_or(&b"0"[..], |text| text);
+        let sum = self.added.get().and_then(|added| added.to_integer(text));
+        sum.map_or_else(|| integer(&self.read()), |sum| sum.try_into().ok())
+    }
+
     /// Returns the score of a member.
     pub(crate) fn score(&self) -> f64 {
         let text = self.text.get().map_or(&b"0"[..], |text| text);

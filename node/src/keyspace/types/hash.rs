@@ -8,11 +8,13 @@
 
 use std::borrow::Cow;
 
+use rejoin::kernel::Handle;
+
 use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal::{float, integer, respelled};
-use crate::keyspace::entry::{Field, Part, View, add, set_field};
+use crate::keyspace::entry::decimal::{float, respelled};
+use crate::keyspace::entry::{Collections, Field, Part, View, add, set_field, view};
 
 impl Keyspace {
     /// Returns the value of a field.
@@ -49,10 +51,17 @@ impl Keyspace {
 
     /// Adds an integer to a field. Returns the sum.
     pub(crate) fn increment_field(&mut self, key: &[u8], field: &[u8], by: i64) -> Result<i64, Error> {
-        let old = self.field(key, field)?;
-        let sum = old.as_deref().map_or(Some(0), integer).ok_or(Error::FieldNotInteger)?.checked_add(by);
-        let sum = sum.ok_or(Error::Overflow)?;
-        self.add_to_field(key, field, (by, None), old.is_none());
+        let sum = self.try_update(key, |entry| {
+            let hash = view(entry).hash();
+            if hash.is_none() && view(entry).kind().is_some() {
+                return Err(Error::WrongType);
+            }
+            let old = hash.and_then(|hash| hash.get(field));
+            let sum = old.map_or(Some(0), Field::whole).ok_or(Error::FieldNotInteger)?.checked_add(by);
+            let (sum, is_new) = (sum.ok_or(Error::Overflow)?, old.is_none());
+            entry.more.edit(|more| add_to_field(more, field, (by, None), is_new));
+            Ok(sum)
+        })?;
         self.notify(b'h', "hincrby", key);
         Ok(sum)
     }
@@ -76,17 +85,20 @@ impl Keyspace {
             Some(text) => {
                 self.update_members(key, |more| set_field(&mut more.hash, field, text.into_bytes()))
             }
-            None => self.add_to_field(key, field, (0, by), is_new),
+            None => self.update_members(key, |more| add_to_field(more, field, (0, by), is_new)),
         }
         self.notify(b'h', "hincrbyfloat", key);
         Ok(self.field(key, field)?.unwrap_or_default())
     }
+}
 
-    fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, Option<Part>), is_new: bool) {
-        self.update_members(key, |more| {
-            if whole != 0 || part.is_some() || is_new {
-                more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
-            }
-        });
+fn add_to_field(
+    more: &mut Handle<'_, Collections>,
+    field: &[u8],
+    (whole, part): (i64, Option<Part>),
+    is_new: bool,
+) {
+    if whole != 0 || part.is_some() || is_new {
+        more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
     }
 }
