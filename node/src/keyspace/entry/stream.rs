@@ -40,6 +40,8 @@ record! {
         /// The greatest id that `XDEL` has removed.
         pub(crate) max_deleted: Highest<Id>,
         pub(crate) groups: DotMap<Blob, Group>,
+        /// The names of those that exist. Each is written and removed together with the creation of its group.
+        pub(crate) group_names: OrSet<Blob>,
     }
 
     #[derive(Clone, Debug, Codec, Observe)]
@@ -430,7 +432,9 @@ fn owners_in(owners: &OrSet<(Id, Blob)>, ids: RangeInclusive<Id>) -> impl Iterat
 }
 
 /// Makes an empty group exist.
-pub(crate) fn create(group: &mut Handle<'_, Group>, start: Mark) {
+pub(crate) fn create(stream: &mut Handle<'_, Stream>, name: &Blob, start: Mark) {
+    stream.group_names.insert(name.clone());
+    let group = &mut stream.groups.entry(name.clone());
     group.creations.set(fastrand::u64(..));
     restart(group, start);
 }
@@ -474,7 +478,10 @@ pub(crate) fn remove(stream: &mut Handle<'_, Stream>, part: &Part) {
         Part::Entry(writer, id) => _ = stream.logs.entry(*writer).remove(id),
         Part::Pending(group, owner) => remove_pending(&mut stream.groups.entry(group.clone()), owner),
         Part::Consumer(group, name) => _ = stream.groups.entry(group.clone()).consumers.remove(name),
-        Part::Group(name) => _ = stream.groups.remove(name),
+        Part::Group(name) => {
+            stream.groups.remove(name);
+            stream.group_names.remove(name);
+        }
     }
 }
 
@@ -486,8 +493,8 @@ pub(crate) fn fill(stream: &mut Handle<'_, Stream>, contents: Contents) {
     }
     stream.max_deleted.offer(contents.max_deleted);
     for GroupContents { name, start, cursors, consumers } in contents.groups {
+        create(stream, &name, start);
         let group = &mut stream.groups.entry(name);
-        create(group, start);
         cursors.into_iter().for_each(|(writer, cursor)| set_cursor(group, writer, cursor));
         for ConsumerContents { name, seen_at, pending } in consumers {
             group.consumers.entry(name.clone()).seen_at.offer(seen_at);

@@ -102,7 +102,7 @@ impl Keyspace {
             }
             // Reads that were concurrent with the end of a former group have left their state.
             stream.groups.remove(name);
-            create(&mut stream.groups.entry(name.into()), start);
+            create(stream, &name.into(), start);
         });
         self.notify(b't', "xgroup-create", key);
     }

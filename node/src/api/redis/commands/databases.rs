@@ -90,7 +90,7 @@ fn move_key(call: &mut Call<'_>) -> Outcome {
     if from == to {
         return Err("ERR source and destination objects are the same".into());
     }
-    let is_done = claim_copy(call, from)? && !call.db.keys.has(&to);
+    let is_done = !call.db.keys.has(&to) && claim_copy(call, from)?;
     if is_done {
         call.db.keys.rename(from, &to);
     }
@@ -114,7 +114,7 @@ fn copy(call: &mut Call<'_>) -> Outcome {
     }
     super::count_reads(call, 1..2);
     // The target must not exist, unless the client replaces it.
-    let is_done = claim_copy(call, from)? && (replaces || !call.db.keys.has(to));
+    let is_done = (replaces || !call.db.keys.has(to)) && claim_copy(call, from)?;
     if is_done {
         call.db.keys.copy(from, to);
     }

@@ -125,7 +125,7 @@ fn describe_stream(reply: &mut Reply, stream: &Stream, more: usize) {
 
 fn describe_briefly(reply: &mut Reply, stream: &Stream) {
     describe_stream(reply, stream, 3);
-    reply.field("groups").number(stream.all_groups().count());
+    reply.field("groups").number(stream.group_names.len());
     for (name, is_last) in [("first-entry", false), ("last-entry", true)] {
         match stream.range(ALL, is_last).next() {
             Some(entry) => reply.field(name).entry(entry),

@@ -29,6 +29,7 @@ const WRITES: &[(&str, &str)] = &[
     ("scores", "ZINCRBY scores 1 whole; ZINCRBY scores 0.1 real"),
     ("stream", "XADD stream #-1 f v; XREADGROUP GROUP g c COUNT 1 STREAMS stream >"),
     ("events", "XADD events * f #"),
+    ("grouped", "XGROUP CREATE grouped g# 0 MKSTREAM"),
     ("text", "SETBIT text # 1"),
     ("places", "GEOADD places 10.#1 50 m#"),
     // At both sizes, the registers are in all 32 blocks.
@@ -58,6 +59,7 @@ const FLAT: &str = "\
     XREADGROUP GROUP g other STREAMS stream 0|XACK stream g #-1|XCLAIM stream g d 0 #-1|XDEL stream #-1|\
     XAUTOCLAIM stream g d 0 half COUNT 2|XPENDING stream g|XPENDING stream g - + 5 d|XSETID stream #-1|\
     XGROUP CREATE stream h 0; XGROUP SETID stream h 5; XGROUP DESTROY stream h|XINFO STREAM stream FULL|\
+    XINFO STREAM grouped|XADD grouped * f v|XREADGROUP GROUP g1 c COUNT 1 STREAMS grouped >|XGROUP DESTROY grouped g#|\
     XINFO GROUPS stream|XINFO CONSUMERS stream g|MEMORY USAGE stream|TYPE stream|\
     LLEN list|LINDEX list half|LINDEX list -1|LSET list half x|LRANGE list -10 -1|LRANGE list half half|\
     LTRIM capped 0 n|LTRIM capped -n -1|LPUSH list x|RPUSH list x|LPUSHX list x|RPUSHX list x|LPOP list|\
@@ -73,7 +75,7 @@ const FLAT: &str = "\
     HSCAN hash 0|INCR whole|DECR whole|INCRBY whole 2|DECRBY whole 2|INCRBYFLOAT real 0.5|GET whole|GET real|\
     GET huge|INCRBYFLOAT huge 0.5|APPEND text more|SETRANGE text half more|SETBIT text half 1|GETBIT text half|STRLEN text|\
     GETRANGE text 5 20|SUBSTR text -20 -5|BITFIELD text INCRBY u8 half 1|BITFIELD_RO text GET u8 half|\
-    BITCOUNT text 5 20|BITPOS text 1|SET text x NX|SETNX text x|MSETNX text x|SET new x|SETEX new 100 x|\
+    BITCOUNT text 5 20|BITPOS text 1|SET text x NX|RENAMENX hash set|COPY hash set|SETNX text x|MSETNX text x|SET new x|SETEX new 100 x|\
     PSETEX new 100000 x|MSET new x|GETSET new x|MGET whole real|GETEX real EX 1000|SET new x; GETDEL new|\
     SET new x; DELIFEQ new x|EXISTS hash|TOUCH hash|TYPE hash|RANDOMKEY|DBSIZE|SCAN 0|INFO|LOLWUT|EXPIRE text 1000|\
     PEXPIRE set 1000000|EXPIREAT list 9999999999|PEXPIREAT hash 9999999999999|TTL set|PTTL set|\

@@ -88,6 +88,9 @@ fn concurrent_commands_end_as_documented() {
             merge(&mut other, &one);
             for mut node in [one, other] {
                 node.db.keys.assert_invariants();
+                if let Ok(Some(stream)) = node.db.keys.stream(b"s") {
+                    assert!(stream.all_groups().map(|(name, _)| name).eq(stream.group_names.iter()));
+                }
                 assert_eq!(node.ask(afterwards), *answer, "{commands:?}, then {afterwards}");
             }
         }
