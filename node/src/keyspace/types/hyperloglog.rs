@@ -24,6 +24,18 @@ impl Keyspace {
         self.get(key).map(|entry| Sketch::of(entry.view())).transpose()
     }
 
+    /// [Raises](Self::raise) the registers of a union. As in Redis, that has a notification even without an effect.
+    pub(crate) fn merge_registers(
+        &mut self,
+        key: &[u8],
+        registers: impl Iterator<Item = Register>,
+    ) -> Result<(), Error> {
+        if !self.raise(key, registers)? {
+            self.notify(b'$', "pfadd", key);
+        }
+        Ok(())
+    }
+
     /// Raises registers, and creates the key if there is none. Returns true if anything has changed.
     pub(crate) fn raise(
         &mut self,

@@ -40,7 +40,7 @@ fn merge(call: &mut Call<'_>) -> Outcome {
     call.db.keys.sketch(call.args[1])?;
     let union = union(call, &call.args[2..])?;
     call.db.claim(|_| union.used().count().min(DENSE_BYTES))?;
-    call.db.keys.raise(call.args[1], union.used())?;
+    call.db.keys.merge_registers(call.args[1], union.used())?;
     call.reply.ok();
     Ok(())
 }
