@@ -1,6 +1,6 @@
 //! Clients that wait for members of a key, such as those with `BLPOP`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashSet};
 
 use super::Db;
 use crate::keyspace::entry::Blob;
@@ -8,8 +8,8 @@ use crate::ticket::Ticket;
 
 #[derive(Default)]
 pub(super) struct Blocking {
-    /// The clients that wait for each key, with their ranks. Lower ones are served first.
-    keys: HashMap<Blob, BTreeSet<(u64, Ticket)>>,
+    /// The clients that wait for each key, by their ranks. Lower ones are served first.
+    keys: BTreeMap<Blob, BTreeMap<u64, Ticket>>,
     last_rank: u64,
     /// The number of clients, including those that wait for no key.
     count: usize,
@@ -24,18 +24,18 @@ impl Db {
         (blocking.last_rank, blocking.count) = (blocking.last_rank + 1, blocking.count + 1);
         let rank = rank.unwrap_or(blocking.last_rank);
         for key in keys {
-            blocking.keys.entry(key.clone()).or_default().insert((rank, ticket));
+            blocking.keys.entry(key.clone()).or_default().insert(rank, ticket);
         }
         self.keys.set_has_waiters(!blocking.keys.is_empty());
         rank
     }
 
-    pub(crate) fn unblock(&mut self, ticket: Ticket, keys: &[Blob], rank: u64) {
+    pub(crate) fn unblock(&mut self, keys: &[Blob], rank: u64) {
         let blocking = &mut self.blocking;
         blocking.count -= 1;
         for key in keys {
             if let Some(clients) = blocking.keys.get_mut(key)
-                && clients.remove(&(rank, ticket))
+                && clients.remove(&rank).is_some()
                 && clients.is_empty()
             {
                 blocking.keys.remove(key);
@@ -61,13 +61,41 @@ impl Db {
         self.blocking.count
     }
 
-    /// Takes the keys that may have gained members while clients wait.
+    /// Takes the keys that may have gained members while clients wait, each once.
     pub(crate) fn take_ready_keys(&mut self) -> Vec<Blob> {
-        self.keys.take_ready().unwrap_or_else(|| self.blocking.keys.keys().cloned().collect())
+        let Some(mut keys) = self.keys.take_ready() else {
+            return self.blocking.keys.keys().cloned().collect();
+        };
+        keys.retain(|key| self.blocking.keys.contains_key(key));
+        if keys.len() > 1 {
+            let mut seen = HashSet::new();
+            keys.retain(|key| seen.insert(key.clone()));
+        }
+        keys
     }
 
-    /// Returns the clients that wait for a key, in the order in which they are served.
-    pub(crate) fn blocked_on(&self, key: &Blob) -> Vec<Ticket> {
-        self.blocking.keys.get(key).into_iter().flatten().map(|(_, ticket)| *ticket).collect()
+    /// Returns the client that waits for a key and is served next after a rank, with its own rank. Ranks begin at 1.
+    pub(crate) fn next_blocked(&self, key: &Blob, after: u64) -> Option<(u64, Ticket)> {
+        self.blocking.keys.get(key)?.range(after + 1..).next().map(|(rank, ticket)| (*rank, *ticket))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Settings;
+    use crate::keyspace::Keyspace;
+    use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::types::list::End;
+
+    #[test]
+    fn a_key_is_ready_once_however_often_it_was_written() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let [a, b] = [b"a", b"b"].map(|key| Blob::from(&key[..]));
+        db.block(Ticket::Task(1), &[a.clone(), b.clone()], None);
+        for key in [b"b", b"c", b"a"].repeat(10) {
+            db.keys.push(key, End::Left, &[b"item"]).unwrap();
+        }
+        assert_eq!(db.take_ready_keys(), [b, a]);
     }
 }

@@ -32,7 +32,7 @@ impl Session {
 
     /// Ends the wait of the client, and returns it.
     pub(super) fn unblock(&mut self, db: &mut Db) -> Option<Blocked> {
-        self.blocked.take().inspect(|blocked| db.unblock(self.ticket(), &blocked.keys, blocked.rank))
+        self.blocked.take().inspect(|blocked| db.unblock(&blocked.keys, blocked.rank))
     }
 }
 
@@ -78,8 +78,9 @@ impl Clients {
                 // The pops that travel to the leader take no members from these keys yet.
                 let view = db.keys.get(&key).map(|entry| entry.view()).filter(|view| view.stream().is_none());
                 let mut members = view.map_or(usize::MAX, |view| view.len());
-                let mut reads = GroupReads::new();
-                for ticket in db.blocked_on(&key) {
+                let (mut reads, mut last) = (GroupReads::new(), 0);
+                while let Some((rank, ticket)) = db.next_blocked(&key, last) {
+                    last = rank;
                     // An earlier client may have taken the last member.
                     let is_there = db.keys.has(&key);
                     if std::mem::replace(&mut was_there, is_there) && !is_there
