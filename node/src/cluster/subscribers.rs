@@ -7,6 +7,7 @@
 //! On the strong port, the reports travel through the log. There a node also receives its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use rejoin::Codec;
 
@@ -28,6 +29,8 @@ pub(super) struct Subscribers {
     raft_id: Option<NodeId>,
     own: BTreeMap<Topic, u32>,
     unreported: BTreeSet<Topic>,
+    /// The next topic, while all counts are sent again.
+    resent: Option<Topic>,
     /// The number of the next report. Receivers drop their former counts at 0.
     next: u64,
     /// The monotonic times of the next heartbeat, and from which on all counts may be sent again.
@@ -64,20 +67,26 @@ impl Subscribers {
         self.others.retain(|_, other| now < other.reported_at + TIMEOUT);
     }
 
+    fn next_resent(&mut self) -> Option<Topic> {
+        let topic = self.resent.take()?;
+        self.resent = self.own.range((Excluded(&topic), Unbounded)).next().map(|(next, _)| next.clone());
+        Some(topic)
+    }
+
     fn poll_report(&mut self, node: NodeId, now: u64) -> Option<SubscriberCounts> {
         self.forget_silent(now);
         let restarts = self.is_wanted && now >= self.restart_at;
         if restarts {
             (self.is_wanted, self.restart_at, self.next) = (false, now + HEARTBEAT, 0);
-            self.unreported = self.own.keys().cloned().collect();
+            self.resent = self.own.keys().next().cloned();
         }
         let is_due = restarts || !self.own.is_empty() && now >= self.heartbeat_at;
-        if !is_due && self.unreported.is_empty() && self.wanted.is_empty() {
+        if !is_due && self.unreported.is_empty() && self.resent.is_none() && self.wanted.is_empty() {
             return None;
         }
         let (mut counts, mut bytes) = (Vec::new(), 0);
         while bytes < REPORT_BYTES
-            && let Some(topic) = self.unreported.pop_first()
+            && let Some(topic) = self.unreported.pop_first().or_else(|| self.next_resent())
         {
             bytes += topic.1.len() + 10;
             counts.push((self.own.get(&topic).copied().unwrap_or(0), topic));

@@ -442,7 +442,9 @@ impl Clients {
     pub(super) fn reply(&mut self, slot: usize) -> Option<&mut Reply> {
         let client = self.all.get_mut(slot)?.as_mut()?;
         // The client may be idle, and would not be visited at the end of this iteration.
-        self.replied.push(slot);
+        if client.reply.bytes.len() <= client.answered {
+            self.replied.push(slot);
+        }
         Some(&mut client.reply)
     }
 }
