@@ -48,7 +48,7 @@ use crate::db::Db;
 use crate::db::budget;
 use crate::error::Error;
 use crate::peers::strangers::{self, Strangers};
-use crate::system::is_reserved;
+use crate::system::{clock, is_reserved};
 use crate::tls::Tls;
 
 /// The maximum number of bytes that are read from a client in one iteration.
@@ -69,8 +69,9 @@ const READ_AHEAD_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of bytes that a subscriber may leave unread before it is disconnected, and
 /// the number that a client may send while it waits for a key.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
-/// The longest time for which the requests of one client are executed in one iteration.
+/// The time for which the requests of a client are executed in one iteration. Several share it, down to a minimum for each.
 const TIME_SLICE: Duration = Duration::from_millis(20);
+const MIN_TIME_SLICE: Duration = Duration::from_millis(1);
 /// The silence after which TCP checks that the client's machine is still there, as in Redis.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// The silence of the clients after which a node that stops exits.
@@ -103,11 +104,18 @@ pub(crate) struct Connections {
     begun: Option<Instant>,
     /// While the node stops: the last time that a client has sent bytes, or has got its last answer.
     active_at: Instant,
+    /// The origin of the monotonic clock, and the end of the millisecond for which the time was last set.
+    origin: Instant,
+    stale_at: Instant,
+    /// The moment from which on the event loop counts as paused.
+    pub(crate) paused_at: Instant,
+    /// The time for each client in this iteration.
+    time_slice: Duration,
 }
 
 impl Connections {
     /// Serves the clients of a registered listener. They get the tokens from `first` on.
-    pub(crate) fn new(listener: TcpListener, tls: Arc<Tls>, first: usize) -> Self {
+    pub(crate) fn new(listener: TcpListener, tls: Arc<Tls>, first: usize, origin: Instant) -> Self {
         Connections {
             listener,
             tls,
@@ -123,6 +131,10 @@ impl Connections {
             buffer: vec![0; BUFFER_BYTES],
             begun: None,
             active_at: Instant::now(),
+            origin,
+            stale_at: origin,
+            paused_at: origin,
+            time_slice: TIME_SLICE,
         }
     }
 
@@ -228,6 +240,12 @@ impl Connections {
             client.is_broken = true;
             self.clients.replied.push(slot);
         }
+    }
+
+    /// Divides the time among the clients with requests left, and those with some events.
+    pub(crate) fn share_time(&mut self, events: usize) {
+        let clients = (self.unfinished.len() + events).clamp(1, MAX_CLIENTS);
+        self.time_slice = (TIME_SLICE / clients as u32).max(MIN_TIME_SLICE);
     }
 
     /// Notes the end of a connection. It is reported once, and a read may stop before it.
@@ -363,6 +381,21 @@ impl Connections {
         matches!(next, Next::More)
     }
 
+    /// Sets the time of the next request. After a slow one, that of the iteration would shorten its expiries. Returns
+    /// false after a pause: keys may look expired then, so the event loop must handle that first.
+    fn update_time(&mut self, db: &mut Db) -> bool {
+        let now = db.stats.slow.last_reading();
+        if now >= self.paused_at {
+            return false;
+        }
+        if now >= self.stale_at {
+            let uptime = (now - self.origin).as_millis() as u64;
+            self.stale_at = self.origin + Duration::from_millis(uptime + 1);
+            db.set_time(uptime, clock());
+        }
+        true
+    }
+
     /// Executes the requests that have arrived. Returns true if more of them may be in the input.
     fn execute(&mut self, client: &mut Client, db: &mut Db) -> bool {
         let Client { reader, session, reply, .. } = client;
@@ -371,7 +404,8 @@ impl Connections {
         while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MAX_OUTPUT_BYTES)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
-            if count.is_multiple_of(4) && db.stats.slow.begin() - begun > TIME_SLICE
+            if count.is_multiple_of(4) && db.stats.slow.begin() - begun > self.time_slice
+                || !self.update_time(db)
                 || count > 1 && db.memory.is_congested()
                 || !session.unconfirmed.is_empty() && !reader.is_next(|args| session.shares_quorums(db, args))
             {

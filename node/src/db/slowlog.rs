@@ -13,7 +13,7 @@ const MAX_ARGUMENT_BYTES: usize = 128;
 
 /// The latest slow requests. Each takes some kilobytes at most.
 pub(crate) struct SlowLog {
-    /// The time above which a request is recorded. With `None` none is, and the clock is not read.
+    /// The time above which a request is recorded. With `None` none is.
     pub(crate) limit: Option<Duration>,
     max: usize,
     /// The recorded requests, the latest one first.
@@ -51,6 +51,11 @@ impl SlowLog {
         self.last
     }
 
+    /// Returns the last reading of the clock. Only quick requests have been executed since.
+    pub(crate) fn last_reading(&self) -> Instant {
+        self.last
+    }
+
     /// Returns true if short requests cannot reach the limit, so that their time need not be
     /// measured.
     pub(crate) fn is_coarse(&self) -> bool {
@@ -60,10 +65,9 @@ impl SlowLog {
 
     /// Ends a request. Returns its duration, if that is above the limit.
     pub(crate) fn end(&mut self) -> Option<Duration> {
-        let limit = self.limit?;
         let now = Instant::now();
         let took = now - std::mem::replace(&mut self.last, now);
-        (took > limit).then_some(took)
+        (took > self.limit?).then_some(took)
     }
 
     pub(crate) fn add(&mut self, took: Duration, args: &[&[u8]], client: [String; 2]) {

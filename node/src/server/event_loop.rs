@@ -107,7 +107,7 @@ pub(crate) fn start(
     let event_loop = move || EventLoop {
         poll,
         db,
-        clients: listener.map(|listener| Connections::new(listener, tls, FIRST_CLIENT)),
+        clients: listener.map(|listener| Connections::new(listener, tls, FIRST_CLIENT, begun)),
         peers: Channels { all: BTreeMap::new(), since: begun },
         executor: Executor::default(),
         inbox,
@@ -177,6 +177,7 @@ impl EventLoop {
             }
             self.db.resume();
             if let Some(clients) = &mut self.clients {
+                clients.paused_at = self.tick_at + MIN_PAUSE;
                 clients.resume_waiting(&mut self.db);
             } else {
                 // Without a Redis port, no client takes notifications, or the messages of other nodes.
@@ -215,9 +216,13 @@ impl EventLoop {
         let now = Instant::now();
         // Messages have to make up only for the time in which they have waited.
         self.message_at = since.unwrap_or(now);
+        self.set_time(now);
+        Ok(())
+    }
+
+    fn set_time(&mut self, now: Instant) {
         self.db.set_time(self.uptime_at(now), clock());
         self.notice_pause(now);
-        Ok(())
     }
 
     fn uptime(&self) -> u64 {
@@ -262,6 +267,8 @@ impl EventLoop {
     /// Executes the requests of Redis clients. Those that are left from the last iteration have one turn in this one.
     fn serve_clients(&mut self, events: &Events, is_first: bool) {
         if let Some(clients) = self.clients.as_mut().filter(|_| !self.is_over) {
+            clients.paused_at = self.tick_at + MIN_PAUSE;
+            clients.share_time(events.iter().count());
             // This comes first, so that no request hands an item to a blocked client that has left.
             events
                 .iter()
@@ -291,8 +298,8 @@ impl EventLoop {
             let end = *deadline.get_or_insert_with(|| {
                 now + (now - self.message_at).clamp(MIN_MESSAGE_TIME, MAX_MESSAGE_TIME)
             });
-            // A message may have the reading of another clock, which was taken before this moment.
-            self.db.cluster.set_uptime(self.uptime_at(now));
+            // A message may set an expiry, or have the reading of another clock, which was taken before this moment.
+            self.set_time(now);
             self.handle_message(message);
             self.message_at = Instant::now();
             if self.message_at > end {

@@ -215,3 +215,25 @@ fn a_node_that_is_stopped_finishes_replacing_a_large_key() {
     assert!(node.process.wait().unwrap().success());
     assert_eq!(with_redis(&data, port, redis, &[]).1.ask("SMEMBERS large"), "[tea]");
 }
+
+#[test]
+fn an_expiry_begins_with_its_request_and_not_with_a_slow_one_before_it() {
+    let (data, [port, redis]) = (Data::new("blocking-time"), free_ports());
+    let (_node, mut client) = with_redis(&data, port, redis, &[]);
+    // It takes 300 ms, and returns the milliseconds since the Unix epoch.
+    let slow = "EVAL \"local function now() local time = redis.call('time') \
+        return time[1] * 1000 + math.floor(time[2] / 1000) end \
+        local start = now() while now() < start + 300 do end return now()\" 0";
+    for limit in ["10000", "-1"] {
+        client.ask(&format!("CONFIG SET slowlog-log-slower-than {limit}"));
+        pipeline(
+            &mut client,
+            &["SET old x PX 100", slow, "SET new x PX 100", "PEXPIRETIME new", "EXISTS old"],
+        );
+        let [_, ended, _, deadline, old] = [(); 5].map(|()| client.answer());
+        let [ended, deadline] = [ended, deadline].map(|time| time[1..].parse::<i64>().unwrap());
+        // On a busy machine, the new key may be gone already.
+        assert!(deadline >= ended + 99 || deadline == -2, "{ended}, {deadline}");
+        assert_eq!(old, ":0");
+    }
+}

@@ -234,6 +234,7 @@ impl Connections {
                     let Pending { request, args, answer } = *pending;
                     // The wait does not count for `SLOWLOG`.
                     db.stats.slow.begin();
+                    self.update_time(db);
                     let mut execution =
                         Execution { clients: &mut self.clients, session, reply, args: &borrowed(&args) };
                     execution.advance(db, request, wake, &answer);
