@@ -151,8 +151,7 @@ impl Db {
         Db::new(Disk::none(), keys, None, settings, node)
     }
 
-    /// Begins an iteration. All of its requests see the same time, so a key does not expire between
-    /// two commands of a transaction.
+    /// Sets the time, between two requests. So a key does not expire between two commands of a transaction.
     pub(crate) fn set_time(&mut self, uptime: u64, system_clock: u64) {
         if self.is_strong() {
             // These keys have the time of their log.
@@ -188,6 +187,7 @@ impl Db {
             }
         }
         let now = self.keys.now();
+        self.keys.changes_mut().set_memory_limit(self.memory.limit());
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
         self.limit_memory(self.memory.limit());
         self.keys.bound_buffers(self.memory.limit(), self.memory.heap.largest_write);

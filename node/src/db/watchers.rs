@@ -57,7 +57,7 @@ mod tests {
         watchers.wake(&mut changes);
         let [mut all, mut cart, mut user] = ["", "cart:", "user:"].map(|prefix| watchers.add(prefix.into()));
         // These are more than are recorded.
-        for n in 0..110_000 {
+        for n in 0..130_000 {
             changes.add(format!("car{n}").as_bytes());
             watchers.wake(&mut changes);
         }

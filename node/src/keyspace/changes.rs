@@ -8,22 +8,31 @@
 //! A client remembers the number of the last change that it has received, so the node keeps nothing
 //! for each client.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use super::database::Database;
 use super::entry::Blob;
 
-/// The maximum number of keys whose latest change is recorded.
-const MAX_KEYS: usize = 100_000;
+/// The maximum memory of the recorded changes, and the bytes that each takes beside two copies of its key. That is
+/// room for 100,000 short keys. Eviction cannot free them, so they take at most a small share of a node's limit.
+const MAX_BYTES: usize = 16 << 20;
+const CHANGE_BYTES: usize = 128;
+const MEMORY_SHARE: u64 = 32;
+/// The number of watches that a tick visits at least, to drop those whose clients are done.
+const MIN_PRUNED: usize = 1_000;
 /// The time after the last request when recording stops, in milliseconds.
 const IDLE: u64 = 120_000;
 
-/// The latest change of each key, in order. A key takes one place, however often it changes.
+/// The latest change of each key, in order. A key takes one place, however often it changes. Hash tables would
+/// pause the clients when they grow.
 #[derive(Default)]
 pub(crate) struct Changes {
     keys: BTreeMap<u64, Blob>,
-    numbers: HashMap<Blob, u64>,
+    numbers: BTreeMap<Blob, u64>,
+    /// The memory of both, and the limit of the node.
+    bytes: usize,
+    memory_limit: Option<u64>,
     /// The number of the latest change.
     last: u64,
     /// All changes after this number are recorded.
@@ -33,9 +42,54 @@ pub(crate) struct Changes {
     /// The time of the last request; `None` while nothing is recorded.
     requested_at: Option<u64>,
     /// The keys that have not changed since a [`Watch`] began.
-    watched: HashMap<Blob, Watch>,
+    watched: Watches,
     /// The same for absent keys. Only a write ends their watches, and not the purge of an expired value.
-    absent: HashMap<Blob, Watch>,
+    absent: Watches,
+}
+
+#[derive(Default)]
+struct Watches {
+    all: BTreeMap<Blob, Watch>,
+    /// The key at which pruning continues, and the number of watches that have begun since it stopped there.
+    next: Blob,
+    begun: usize,
+}
+
+impl Watches {
+    fn begin(&mut self, key: &Blob) -> Watch {
+        self.begun += 1;
+        self.all.entry(key.clone()).or_default().clone()
+    }
+
+    #[inline]
+    fn take(&mut self, key: &[u8]) -> Option<Watch> {
+        if self.all.is_empty() { None } else { self.all.remove(key) }
+    }
+
+    /// Ends the watches of keys whose changes will not be reported.
+    fn end(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
+        self.all.retain(|key, watch| {
+            let is_ended = is_ended(key);
+            if is_ended {
+                watch.set_end(End::Unknown);
+            }
+            !is_ended
+        });
+    }
+
+    /// Drops some watches that no client has any more. It visits them faster than they begin.
+    fn prune(&mut self) {
+        let mut rest = self.all.range::<Blob, _>(&self.next..);
+        let visited = rest.by_ref().take(MIN_PRUNED + 2 * std::mem::take(&mut self.begun));
+        let unused = visited.filter(|(_, watch)| Arc::strong_count(&watch.0) == 1);
+        let unused: Vec<Blob> = unused.map(|(key, _)| key.clone()).collect();
+        self.next = rest.next().map_or(Blob::EMPTY, |(key, _)| key.clone());
+        unused.iter().for_each(|key| _ = self.all.remove(key));
+    }
+}
+
+fn size_of_change(key: &[u8]) -> usize {
+    CHANGE_BYTES + 2 * key.len()
 }
 
 /// Notices the next change of one key, at no cost that depends on its value.
@@ -70,13 +124,17 @@ impl Changes {
         }
         self.last += 1;
         let key = Blob::from(key);
-        if let Some(before) = self.numbers.insert(key.clone(), self.last) {
-            self.keys.remove(&before);
+        match self.numbers.insert(key.clone(), self.last) {
+            Some(before) => _ = self.keys.remove(&before),
+            None => self.bytes += size_of_change(&key),
         }
         self.keys.insert(self.last, key);
-        if self.keys.len() > MAX_KEYS
+        let max_bytes =
+            self.memory_limit.map_or(u64::MAX, |limit| limit / MEMORY_SHARE).min(MAX_BYTES as u64);
+        while self.bytes as u64 > max_bytes
             && let Some((number, key)) = self.keys.pop_first()
         {
+            self.bytes -= size_of_change(&key);
             self.numbers.remove(&key);
             // A client that has only seen earlier changes has missed this one, and must read all
             // keys again.
@@ -86,7 +144,7 @@ impl Changes {
 
     /// Records that any key may have changed.
     pub(crate) fn add_all(&mut self) {
-        self.end_watches(|_| true);
+        self.watched.end(|_| true);
         self.last += 1;
         self.forget();
     }
@@ -99,12 +157,12 @@ impl Changes {
 
     /// Ends the watches of some absent keys. One that was set and deleted again leaves no trace in a state.
     pub(super) fn end_absences(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
-        self.absent.extract_if(|key, _| is_ended(key)).for_each(|(_, watch)| watch.set_end(End::Unknown));
+        self.absent.end(is_ended);
     }
 
     /// Records that any key of a database may have changed.
     pub(super) fn add_database(&mut self, database: Database) {
-        self.end_watches(|key| Database::of(key) == database);
+        self.watched.end(|key| Database::of(key) == database);
         if database == Database::default() {
             self.last += 1;
             self.forget();
@@ -112,23 +170,21 @@ impl Changes {
     }
 
     pub(crate) fn watch(&mut self, key: &Blob) -> Watch {
-        self.watched.entry(key.clone()).or_default().clone()
+        self.watched.begin(key)
     }
 
     pub(crate) fn watch_absent(&mut self, key: &Blob) -> Watch {
-        self.absent.entry(key.clone()).or_default().clone()
+        self.absent.begin(key)
     }
 
     /// Records that a key has, or has had, a new value.
     pub(super) fn end_absence(&mut self, key: &[u8]) {
-        if !self.absent.is_empty() {
-            self.absent.remove(key).inspect(|watch| watch.set_end(End::Changed));
-        }
+        self.absent.take(key).inspect(|watch| watch.set_end(End::Changed));
     }
 
     /// Takes the watch of a key out, so that no change ends it.
     pub(super) fn take_watch(&mut self, key: &[u8]) -> Option<Watch> {
-        if self.watched.is_empty() { None } else { self.watched.remove(key) }
+        self.watched.take(key)
     }
 
     /// Puts back a watch that was [taken](Self::take_watch), or ends it.
@@ -136,17 +192,12 @@ impl Changes {
         if has_changed {
             watch.set_end(End::Changed);
         } else {
-            self.watched.insert(key.into(), watch);
+            self.watched.all.insert(key.into(), watch);
         }
     }
 
-    /// Ends the watches of keys whose changes will not be reported.
-    fn end_watches(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
-        self.watched.extract_if(|key, _| is_ended(key)).for_each(|(_, watch)| watch.set_end(End::Unknown));
-    }
-
     fn forget(&mut self) {
-        self.known = self.last;
+        (self.known, self.bytes) = (self.last, 0);
         self.keys.clear();
         self.numbers.clear();
     }
@@ -185,10 +236,14 @@ impl Changes {
         self.keys.get(&number)
     }
 
+    pub(crate) fn set_memory_limit(&mut self, limit: Option<u64>) {
+        self.memory_limit = limit;
+    }
+
     /// Stops recording if there was no request for a while, and no client waits.
     pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
-        self.watched.retain(|_, watch| Arc::strong_count(&watch.0) > 1);
-        self.absent.retain(|_, watch| Arc::strong_count(&watch.0) > 1);
+        self.watched.prune();
+        self.absent.prune();
         if is_awaited {
             self.requested_at = self.requested_at.map(|_| time);
         } else if self.requested_at.is_some_and(|requested_at| requested_at + IDLE < time) {
@@ -220,7 +275,37 @@ mod tests {
     }
 
     #[test]
+    fn long_keys_take_a_small_share_of_the_memory() {
+        let mut changes = Changes::default();
+        changes.set_memory_limit(Some(32_000_000));
+        let start = changes.now(0);
+        (0..2_000).for_each(|n| changes.add(format!("{n:1000}").as_bytes()));
+        assert_eq!((since(&mut changes, start), changes.keys.len(), changes.numbers.len()), (None, 469, 469));
+    }
+
+    #[test]
+    fn unused_watches_are_dropped_faster_than_they_begin() {
+        let mut changes = Changes::default();
+        let key = |n: usize| Blob::from(&n.to_be_bytes()[..]);
+        let kept: Vec<Watch> = (0..3 * MIN_PRUNED).map(|n| changes.watch(&key(n))).collect();
+        for tick in 1..10 {
+            (0..5 * MIN_PRUNED).for_each(|n| _ = changes.watch(&key(tick * 5 * MIN_PRUNED + n)));
+            changes.rest(0, false);
+        }
+        assert_eq!(changes.watched.all.len(), kept.len());
+        changes.add(&key(0));
+        assert!(kept[0].end().is_some() && kept[1].end().is_none());
+        drop(kept);
+        let left = [(); 3].map(|()| {
+            changes.rest(0, false);
+            changes.watched.all.len()
+        });
+        assert_eq!(left, [2 * MIN_PRUNED - 1, MIN_PRUNED - 1, 0]);
+    }
+
+    #[test]
     fn what_is_forgotten_is_not_passed_over() {
+        const MAX_KEYS: usize = MAX_BYTES / (CHANGE_BYTES + 2 * size_of::<usize>());
         let mut changes = Changes::default();
         let start = changes.now(0);
         (0..=MAX_KEYS).for_each(|n| changes.add(&n.to_be_bytes()));
