@@ -116,6 +116,8 @@ pub(crate) struct Keyspace {
     deferral: Deferral,
     /// The keys whose removal the present request has begun; `None` if it cannot wait for one.
     unfinished: Option<Vec<Blob>>,
+    /// The [weight](View::removal_weight) of the keys that it has deleted.
+    deleted_weight: usize,
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
@@ -195,6 +197,7 @@ impl Keyspace {
             flushes: BTreeMap::new(),
             deferral: Deferral::Refused,
             unfinished: None,
+            deleted_weight: 0,
             unconfirmed: Roots::default(),
             muted: Roots::default(),
             policy: Policy::default(),

@@ -109,9 +109,8 @@ impl Db {
         self.bound_log_of_absent(is_over);
         if is_over {
             // Removals are freeing memory already.
-            let sizes =
-                self.keys.removed_values().map(|all| all.map(|view| size_from_samples(view, 5) as u64));
-            excess = excess.saturating_sub(sizes.map_or(u64::MAX, Iterator::sum));
+            let removed = self.keys.removed_size(|view| size_from_samples(view, 5));
+            excess = excess.saturating_sub(removed.unwrap_or(u64::MAX));
         }
         excess = excess.min(allowance);
         while excess > 0 && room > 0 && self.may_write().is_ok() {
@@ -134,21 +133,21 @@ impl Db {
             };
             let victims = victims.into_iter().filter(|(key, _)| may_go(key));
             let victims: Vec<_> = victims
-                .map(|(key, entry)| (key.clone(), entry.view().removal_cost(0), size(key, entry.view())))
+                .map(|(key, entry)| (key.clone(), entry.view().removal_weight(), size(key, entry.view())))
                 .collect();
             if victims.is_empty() {
                 let is_busy = self.keys.is_merging() || self.keys.is_removing() || is_receiving;
                 self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }
-            for (key, members, bytes) in victims {
+            for (key, weight, bytes) in victims {
                 if excess > 0 && room > 0 {
                     self.keys.evict(&key);
                     let heap = &mut self.memory.heap;
                     heap.surplus += bytes.saturating_sub(excess);
                     excess = excess.saturating_sub(bytes).min(heap.excess(allocated()));
-                    room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
-                    room = if members > 1 && self.keys.logged_bytes() > log_end { 0 } else { room };
+                    room = room.saturating_sub(weight + if unpaid > 0 { 0 } else { KEY_COST - 1 });
+                    room = if weight > 1 && self.keys.logged_bytes() > log_end { 0 } else { room };
                     unpaid = unpaid.saturating_sub(bytes);
                 }
             }

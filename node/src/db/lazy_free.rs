@@ -47,10 +47,10 @@ impl Db {
         if !must_wait {
             keys.remove_any(MAX_REMOVED_MEMBERS + extra, max_logged);
         }
-        waits
-            .removing
-            .iter_mut()
-            .for_each(|(unfinished, _)| unfinished.retain(|key| keys.is_removing_key(key)));
+        // A request may wait for many keys, so they are not all visited in each iteration.
+        for (unfinished, _) in &mut waits.removing {
+            while unfinished.pop_if(|key| !keys.is_removing_key(key)).is_some() {}
+        }
         if cluster.uptime() >= waits.removals_held_until {
             let ended: Vec<_> =
                 waits.removing.extract_if(.., |(unfinished, _)| unfinished.is_empty()).collect();

@@ -375,6 +375,11 @@ impl<'a> View<'a> {
         self.more?.large.get()
     }
 
+    /// Returns the changed pages, of this text or of a former one.
+    pub(crate) fn pages(self) -> Option<&'a Pages> {
+        self.large().map(|large| &large.pages).filter(|pages| !pages.is_empty())
+    }
+
     fn paged(self) -> Option<Text<'a>> {
         Text::paged(self.text?, self.large()?)
     }
@@ -410,7 +415,7 @@ impl<'a> View<'a> {
 
     /// Returns true if there are changed pages or registers, of this text or of a former one.
     pub(crate) fn has_pages(self) -> bool {
-        self.large().is_some_and(|large| !large.pages.is_empty()) || self.has_registers()
+        self.pages().is_some() || self.has_registers()
     }
 
     fn has_increments(self) -> bool {

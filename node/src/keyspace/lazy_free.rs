@@ -13,6 +13,8 @@
 //! written with its last part. Its request has been executed by then, so nothing can refuse it any more. It also
 //! replaces what other nodes have written meanwhile.
 //!
+//! The changed pages of a string count as members. Its text goes first, so no node reads a string with holes.
+//!
 //! A write that finds a large value that has expired is *deferred*: it changes nothing, the value is removed in
 //! parts, and the request runs again.
 
@@ -24,6 +26,8 @@ use rejoin::kernel::{DotMap, Handle, Newtype};
 use rejoin::{Replica, Version};
 
 use super::database::Database;
+use super::entry::pages::Base;
+use super::entry::registers::Registers;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
     Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
@@ -44,6 +48,12 @@ const MIN_LONG_NAME_BYTES: usize = 512;
 /// The bytes of names that take as long as a member, and those that an unsettled increment counts for.
 const BYTES_PER_MEMBER: usize = 512;
 const INCREMENT_BYTES: usize = 24;
+/// The bytes of the name of a page.
+const PAGE_NAME_BYTES: usize = 16;
+/// The weight up to which a request removes a key at once, however many others it has removed. Hiding it would take as long.
+const MAX_UNHIDDEN_WEIGHT: usize = 16;
+/// The number of hidden keys that stand for all in an estimate of their size.
+const MAX_MEASURED_KEYS: usize = 256;
 /// The maximum number of parts of one key in an iteration, while other nodes add members to it.
 const MAX_PARTS: usize = 16;
 
@@ -76,6 +86,7 @@ pub(super) struct RemovedPart {
     pub(super) sorted: Vec<Blob>,
     pub(super) list: Vec<ListPosition>,
     pub(super) stream: Vec<Part>,
+    pages: Vec<(Base, u16)>,
 }
 
 impl RemovedPart {
@@ -94,6 +105,9 @@ impl RemovedPart {
         self.hash.iter().for_each(|name| _ = more.hash.remove(name));
         more.sorted.edit(|sorted| self.sorted.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
         self.list.iter().for_each(|place| _ = more.list.remove(place));
+        if !self.pages.is_empty() {
+            more.large.edit(|large| self.pages.iter().for_each(|page| _ = large.pages.remove(page)));
+        }
         if !self.stream.is_empty() {
             edit_stream(more, |from| self.stream.iter().for_each(|part| stream::remove(from, part)));
         }
@@ -124,9 +138,26 @@ impl View<'_> {
         self.removal_cost(0) > MAX_REMOVED_MEMBERS
     }
 
+    /// Returns the number of members and pages.
+    fn removal_len(self) -> usize {
+        self.len() + self.pages().map_or(0, DotMap::len)
+    }
+
+    /// Returns the share of an iteration that the removal of the whole value takes, from 1 to [`MAX_REMOVED_MEMBERS`].
+    /// Unlike the [cost](Self::removal_cost), it includes the increments and registers of a string, which go at once.
+    pub(crate) fn removal_weight(self) -> usize {
+        let len = self.removal_len() + self.registers().map_or(0, Registers::block_count);
+        if len >= MAX_REMOVED_MEMBERS {
+            return MAX_REMOVED_MEMBERS;
+        }
+        let bytes =
+            self.removed_sizes(0).sum::<usize>() + INCREMENT_BYTES * self.added().map_or(0, Added::len);
+        len.max(bytes / (MAX_REMOVED_BYTES / MAX_REMOVED_MEMBERS)).clamp(1, MAX_REMOVED_MEMBERS)
+    }
+
     /// Returns the number of members from an index on, or more if they have long names or many increments.
-    pub(crate) fn removal_cost(self, first: usize) -> usize {
-        match self.len().saturating_sub(first) {
+    fn removal_cost(self, first: usize) -> usize {
+        match self.removal_len().saturating_sub(first) {
             len @ 2..=MAX_REMOVED_MEMBERS => {
                 len.max(self.removed_sizes(first).sum::<usize>() / BYTES_PER_MEMBER)
             }
@@ -136,7 +167,8 @@ impl View<'_> {
 
     /// Estimates the bytes that the removal of all members repeats, from the first ones.
     pub(crate) fn removal_bytes(self, samples: usize) -> usize {
-        self.removed_sizes(0).take(samples).sum::<usize>() * self.len() / self.len().clamp(1, samples)
+        let len = self.removal_len();
+        self.removed_sizes(0).take(samples).sum::<usize>() * len / len.clamp(1, samples)
     }
 
     /// Returns the bytes that the removal of each member from an index on repeats: its name and its increments.
@@ -149,7 +181,11 @@ impl View<'_> {
         let places = self.list().into_iter().flat_map(move |list| list.iter().skip(first));
         let parts = self.stream_parts().into_iter().flat_map(move |stream| stream.parts().skip(first));
         let names = members.map(|(member, _)| member.len()).chain(fields);
-        names.chain(places.map(|(place, _)| place.size())).chain(parts.map(|part| part.name_size()))
+        let pages = (first..self.pages().map_or(0, DotMap::len)).map(|_| PAGE_NAME_BYTES);
+        names
+            .chain(places.map(|(place, _)| place.size()))
+            .chain(parts.map(|part| part.name_size()))
+            .chain(pages)
     }
 }
 
@@ -167,10 +203,12 @@ impl Keyspace {
         self.hidden.contains_key(key) || self.overwritten.contains(key) || self.is_trimming(key)
     }
 
-    /// Returns the values whose members are being removed; `None` during a flush.
-    pub(crate) fn removed_values(&self) -> Option<impl Iterator<Item = View<'_>>> {
-        let keys = self.hidden.keys().chain(&self.overwritten);
-        self.flushes.is_empty().then(|| keys.filter_map(|key| self.view(key)))
+    /// Estimates the total size of the values that are being removed; `None` during a flush.
+    pub(crate) fn removed_size(&self, size: impl Fn(View<'_>) -> usize) -> Option<u64> {
+        let (keys, len) =
+            (self.hidden.keys().chain(&self.overwritten), self.hidden.len() + self.overwritten.len());
+        let sum: usize = keys.take(MAX_MEASURED_KEYS).filter_map(|key| self.view(key)).map(size).sum();
+        self.flushes.is_empty().then(|| sum as u64 * len as u64 / len.clamp(1, MAX_MEASURED_KEYS) as u64)
     }
 
     /// Returns true if a removal of all keys is under way that has not reached this one, and
@@ -293,7 +331,7 @@ impl Keyspace {
 
     /// Lets the next request begin removals in parts.
     pub(crate) fn allow_parts(&mut self) {
-        self.unfinished = Some(Vec::new());
+        (self.unfinished, self.deleted_weight) = (Some(Vec::new()), 0);
     }
 
     /// Returns the keys whose removal that request has begun. Its answer must wait for them.
@@ -301,13 +339,22 @@ impl Keyspace {
         self.unfinished.take().unwrap_or_default()
     }
 
-    /// Removes a key, in parts if it is large and the request can wait. Returns true if it existed.
+    /// Removes a key. A request that can wait only hides it if it is large, or if its earlier keys were so together.
+    /// Returns true if it existed.
     pub(crate) fn delete_lazily(&mut self, key: &[u8]) -> bool {
-        let is_hidden = self.unfinished.is_some() && self.hide(key);
-        if is_hidden {
-            self.unfinished.get_or_insert_default().push(key.into());
+        let Some(view) = self.unfinished.as_ref().and_then(|_| self.get(key)).map(Entry::view) else {
+            return self.delete(key);
+        };
+        let is_late = self.deleted_weight >= MAX_REMOVED_MEMBERS;
+        let is_heavy =
+            || view.removal_len() > MAX_UNHIDDEN_WEIGHT || view.removal_weight() > MAX_UNHIDDEN_WEIGHT;
+        if !(is_late && is_heavy() || view.is_large()) {
+            self.deleted_weight += view.removal_weight();
+            return self.delete(key);
         }
-        is_hidden || self.delete(key)
+        self.hide(key);
+        self.unfinished.get_or_insert_default().push(key.into());
+        true
     }
 
     /// Writes a string with `write`, or with `write_over` if that leaves many members to be removed in parts.
@@ -376,17 +423,16 @@ impl Keyspace {
         self.view(key).is_some_and(|view| view.written().is_some())
     }
 
-    /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
-    /// it has few.
-    pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
-        let is_large = self.get(key).is_some_and(|entry| entry.view().is_large());
-        if is_large {
-            self.hidden.insert(key.into(), Removal::default());
-            self.changes.add(key);
-            self.notify(b'g', "del", key);
-            self.signal_ready(key);
-        }
-        is_large
+    pub(super) fn has_paged_string(&self, key: &[u8]) -> bool {
+        self.has_string(key) && self.view(key).and_then(View::pages).is_some()
+    }
+
+    /// Hides a visible key, so that it can be removed a part at a time.
+    fn hide(&mut self, key: &[u8]) {
+        self.hidden.insert(key.into(), Removal::default());
+        self.changes.add(key);
+        self.notify(b'g', "del", key);
+        self.signal_ready(key);
     }
 
     /// Lets the next request defer its write, or leave it to a removal. It must write to a single key.
@@ -434,9 +480,11 @@ impl Keyspace {
         }
     }
 
-    /// Hides the expired value of a key whose write was deferred.
+    /// Hides the expired value of a key, or the remains of a deleted one.
     pub(crate) fn hide_expired(&mut self, key: &[u8]) {
-        self.notify_expired(key);
+        if self.view(key).and_then(View::kind).is_some() {
+            self.notify_expired(key);
+        }
         self.hidden.insert(key.into(), Removal::default());
     }
 
@@ -451,7 +499,7 @@ impl Keyspace {
             return !self.is_removing_key(key);
         }
         if self.overwritten.contains(key) {
-            if self.has_string(key) && self.is_large(key) {
+            if self.has_string(key) && self.view(key).is_some_and(|view| view.len() > 0 && view.is_large()) {
                 self.remove_part(key, 0, None);
                 return false;
             }
@@ -469,6 +517,9 @@ impl Keyspace {
                     self.erase(key);
                 }
                 return true;
+            }
+            if self.has_paged_string(key) {
+                self.edit_seen(key, seen.as_ref(), |entry| entry.text.clear());
             }
             let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
             self.remove_part(key, spared, seen.as_ref());
@@ -496,7 +547,7 @@ impl Keyspace {
             // A cache's part of long names is short. Any other has at least a quarter of the maximum.
             let most = if self.is_cache() { 4 * self.part_len(&key, 0) } else { usize::MAX };
             // A key of its own costs as much as several members.
-            room = room.saturating_sub(8 + self.removal_cost(&key, 0).min(MAX_REMOVED_MEMBERS).min(most));
+            room = room.saturating_sub(8 + self.view(&key).map_or(0, View::removal_weight).min(most));
             self.remove_some(&key);
             self.last_removed = key;
         }
@@ -550,14 +601,14 @@ impl Keyspace {
         self.view(key).is_some_and(View::is_large)
     }
 
-    /// Returns the number of members of a key, whether it is visible or not.
+    /// Returns the number of members and pages of a key, whether it is visible or not.
     pub(super) fn members_of(&self, key: &[u8]) -> usize {
-        self.view(key).map_or(0, View::len)
+        self.view(key).map_or(0, View::removal_len)
     }
 
     /// Removes the next members of a key from an index on. With `seen`, later facts stay.
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
-        let (at, now, len) = (self.of(key), self.now, self.part_len(key, first));
+        let (at, len) = (self.of(key), self.part_len(key, first));
         seen.into_iter().for_each(|seen| self.reset_mixed(key, seen, first..first + len));
         let shard = &self.all[at];
         let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
@@ -573,24 +624,32 @@ impl Keyspace {
                 .collect()
         };
         let stream = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
+        // The pages beneath a string are its own.
+        let large = more.large.get().filter(|_| !self.overwritten.contains(key));
+        let pages = large.into_iter().flat_map(|large| large.pages.iter().skip(first).take(len));
         let mut part = RemovedPart {
             set: more.set.inner().iter().skip(first).take(len).map(|(member, _)| member.clone()).collect(),
             hash: names(&more.hash),
             sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
             list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
             stream: stream.skip(first).take(len).collect(),
+            pages: pages.map(|(page, _)| *page).collect(),
         };
         let long_members = if self.is_cache() { part.split_off_long() } else { Vec::new() };
         for part in long_members.iter().chain([&part]) {
-            let write = |keys: &mut Handle<'_, Keys>| {
-                keys.entry(key.clone()).more.edit(|more| part.remove_from(more))
-            };
-            self.writer_of(at).edit_at(now, |keys| match seen {
-                Some(seen) => keys.replacing(seen, write),
-                None => write(keys),
-            });
+            self.edit_seen(key, seen, |entry| entry.more.edit(|more| part.remove_from(more)));
         }
         self.index(at, key);
+    }
+
+    /// Removes facts of an entry. With `seen`, later ones stay.
+    fn edit_seen(&mut self, key: &Blob, seen: Option<&Version>, remove: impl FnOnce(&mut Handle<'_, Entry>)) {
+        let (shard, now) = (self.of(key), self.now);
+        let remove = |keys: &mut Handle<'_, Keys>| remove(&mut keys.entry(key.clone()));
+        self.writer_of(shard).edit_at(now, |keys| match seen {
+            Some(seen) => keys.replacing(seen, remove),
+            None => remove(keys),
+        });
     }
 
     /// Removes all keys of a database in some shards.
@@ -621,8 +680,8 @@ impl Keyspace {
     /// are few.
     pub(crate) fn hide_all(&mut self, database: Database) -> bool {
         let entries = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(_, entry)| entry.peek().view().removal_cost(0).max(1));
-        if sizes.try_fold(MAX_REMOVED_MEMBERS, usize::checked_sub).is_some() {
+        let mut sizes = entries.map(|(_, entry)| entry.peek().view().removal_weight());
+        if sizes.try_fold(MAX_REMOVED_MEMBERS - 1, usize::checked_sub).is_some() {
             return false;
         }
         drop(sizes);
@@ -660,8 +719,11 @@ impl Keyspace {
         let extra = (flush.written.len() - flush.credited).min(4 * room + self.pace.written);
         let (mut old, mut last, credited) = (Vec::new(), None, flush.credited + extra);
         for (key, entry) in keys.take(room + extra) {
-            let size = if is_old(key) { entry.peek().view().removal_cost(0).max(1) } else { 0 };
-            if size > room || self.hidden.contains_key(key) {
+            let size = if is_old(key) { entry.peek().view().removal_weight() } else { 0 };
+            if size > room
+                || size == MAX_REMOVED_MEMBERS && self.is_large(key)
+                || self.hidden.contains_key(key)
+            {
                 break;
             }
             old.extend(is_old(key).then(|| key.clone()));

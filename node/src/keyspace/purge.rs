@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::Keyspace;
-use super::entry::{Blob, NEVER, clear, delete};
+use super::entry::{Blob, NEVER, View, clear, delete};
 use super::expiry::{Permit, Slot, TOMBSTONE};
 use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS};
 
@@ -29,6 +29,11 @@ impl Keyspace {
             && self.view(key).is_some_and(|view| view.began() < began_before)
     }
 
+    /// Returns true if a key has such a value of any age, which must be removed in parts.
+    pub(crate) fn has_large_expired_value(&self, key: &[u8]) -> bool {
+        self.has_expired_value(key, NEVER) && self.is_large(key)
+    }
+
     /// Returns true if any value has expired, and is not purged yet.
     pub(crate) fn has_expired_values(&self) -> bool {
         let first = (TOMBSTONE + 1, Blob::EMPTY);
@@ -49,13 +54,10 @@ impl Keyspace {
         // The time may have gone back since the round.
         let due = self.indexes[shard].due(from, permit.time.min(self.now));
         let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
-        let (mut members, mut bytes, len) = (0, 0, due.len());
+        let (mut weight, mut bytes, len) = (0, 0, due.len());
         let fits = |(_, key): &&Slot| {
-            members += self.members_of(key);
-            members <= MAX_REMOVED_MEMBERS && {
-                bytes += key.len() + self.removed_sizes(key, 0).sum::<usize>();
-                bytes <= MAX_REMOVED_BYTES
-            }
+            (weight, bytes) = (weight + self.view(key).map_or(0, View::removal_weight), bytes + key.len());
+            weight < MAX_REMOVED_MEMBERS && bytes <= MAX_REMOVED_BYTES
         };
         let fit = due.iter().take_while(fits).count();
         let visits = match due.first() {
@@ -105,7 +107,10 @@ impl Keyspace {
                 .iter()
                 .all(|token| permit.version.covers(token))
         });
-        if is_covered {
+        if is_covered && !self.is_sequential && self.has_paged_string(key) {
+            // A late prolongation must not find holes, so the text goes first. As a tombstone, the rest could wait for the retention.
+            self.hide_expired(key);
+        } else if is_covered {
             self.remove_part(key, 0, None);
         }
         is_covered

@@ -28,13 +28,13 @@ use super::{Blob, LargeText, StringValue, winner};
 pub(crate) const MAX_STRING_BYTES: usize = PAGE_BYTES << u16::BITS;
 /// The maximum length of a string that each change writes as a whole.
 pub(super) const MAX_WHOLE_BYTES: usize = 4 * PAGE_BYTES;
-const PAGE_BYTES: usize = 1_024;
+pub(super) const PAGE_BYTES: usize = 1_024;
 
 /// The pages, by the text to which they apply, and their index.
 pub(crate) type Pages = DotMap<(Base, u16), LwwRegister<Page>>;
 
 /// Names a text by its time and its fingerprint. Two nodes can set different texts at the same time.
-pub(super) type Base = (Ticks, u32);
+pub(crate) type Base = (Ticks, u32);
 
 element! {
     #[derive(Clone, Debug, PartialEq, Eq)]

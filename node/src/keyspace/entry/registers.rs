@@ -25,6 +25,7 @@ use super::hyperloglog::{
     DENSE_BYTES, HyperLogLog, REGISTERS, Register, Run, count_of, entries, list, pack, raise, raise_listed,
     raise_packed, sparse, used,
 };
+use super::pages::PAGE_BYTES;
 use super::{Blob, View};
 use crate::error::Error;
 
@@ -91,9 +92,13 @@ impl Registers {
         }
     }
 
+    pub(crate) fn block_count(&self) -> usize {
+        self.parts.blocks.get().map_or(0, DotMap::len)
+    }
+
     /// Returns true if the registers are in few parts, so that [`size`](Self::size) is fast.
     pub(crate) fn is_small(&self) -> bool {
-        self.parts.blocks.get().is_none_or(|blocks| blocks.len() <= 1)
+        self.block_count() <= 1
     }
 
     /// Returns the bytes of all parts.
@@ -255,7 +260,8 @@ impl View<'_> {
                 let size = text.base().len() + text.bytes.len() + self.registers().map_or(0, Registers::size);
                 size.min(DENSE_BYTES)
             }
-            None => self.text().map_or(0, |text| text.len()),
+            // Pages outlast their text while they are removed in parts.
+            None => self.text().map_or(PAGE_BYTES * self.pages().map_or(0, DotMap::len), |text| text.len()),
         }
     }
 }

@@ -47,7 +47,8 @@ fn a_large_removal_keeps_a_write_that_it_has_not_seen() {
             let [mut here, mut there] = [keyspace(), keyspace()];
             merge(&mut here, &full);
             merge(&mut there, &full);
-            assert!(here.hide(KEY) && !here.remove_some(&KEY.into()));
+            here.hide(KEY);
+            assert!(!here.remove_some(&KEY.into()));
             let before = there.watch(0);
             there.keep_logs();
             write(&mut there, &member.to_be_bytes());
@@ -196,7 +197,7 @@ fn pending_entries_are_removed_in_parts() {
     assignment.pending.extend(ids.map(|id| (id, stream::Delivery::default())));
     keys.create_group(KEY, NodeId(1), b"group", stream::Mark::default());
     keys.assign(KEY, b"group", b"consumer", &assignment);
-    assert!(keys.hide(KEY));
+    keys.hide(KEY);
     let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));
     assert_eq!(sizes.collect::<Vec<_>>(), [7, 6, 5, 4, 3].map(|parts| parts * MAX_REMOVED_MEMBERS / 4 + 2));
     assert_eq!(keys.stored(), 0);
@@ -259,7 +260,7 @@ fn a_flush_removes_the_writes_that_an_earlier_removal_has_spared() {
     let (mut here, mut there) = (keyspace(), keyspace());
     (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
     there.add_members(KEY, &[b""]).unwrap();
-    assert!(here.hide(KEY));
+    here.hide(KEY);
     merge(&mut here, &there);
     assert!(!here.remove_some(&KEY.into()) && here.hide_all(Database::default()));
     while !here.flush_some() {}
@@ -273,7 +274,7 @@ fn removals_on_two_nodes_repeat_no_increment() {
     writer.increment_field(KEY, b"count", 100).unwrap();
     for keys in [&mut one, &mut other] {
         merge(keys, &writer);
-        assert!(keys.hide(KEY));
+        keys.hide(KEY);
     }
     writer.increment_field(KEY, b"count", 5).unwrap();
     for keys in [&mut one, &mut other] {
@@ -297,7 +298,8 @@ fn a_removal_overtakes_another_node_that_appends() {
         here.merged(0, &before);
     };
     append(&mut here);
-    assert!(here.hide(KEY) && !here.remove_some(&KEY.into()));
+    here.hide(KEY);
+    assert!(!here.remove_some(&KEY.into()));
     let appends = (1..4).find(|_| {
         append(&mut here);
         here.remove_some(&KEY.into())
@@ -328,7 +330,7 @@ fn hidden_keys_take_turns() {
     for (key, parts) in [(b"a", 4), (b"b", 1)] {
         (0..=parts * MAX_REMOVED_MEMBERS)
             .for_each(|n| _ = keys.add_members(key, &[&n.to_be_bytes()]).unwrap());
-        assert!(keys.hide(key));
+        keys.hide(key);
     }
     (0..4).for_each(|_| keys.remove_any(1, u64::MAX));
     assert!(keys.is_removing_key(b"a") && !keys.is_removing_key(b"b"));
@@ -343,7 +345,7 @@ fn few_members_with_long_names_or_many_increments_are_removed_in_parts() {
     for write in writes {
         let mut keys = keyspace();
         (0..100).for_each(|n| write(&mut keys, n));
-        assert!(keys.hide(KEY));
+        keys.hide(KEY);
         let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));
         assert_eq!(sizes.collect::<Vec<_>>(), [83, 66]);
         assert_eq!(keys.stored(), 0);
@@ -395,4 +397,127 @@ fn a_flush_passes_the_keys_of_a_join_in_several_steps_and_counts_them() {
     assert_eq!(keys.len(), len);
     assert_eq!(std::iter::from_fn(|| (!keys.flush_some()).then_some(())).count(), 3);
     assert_eq!(keys.stored(), len);
+}
+
+/// Writes the first byte of some pages.
+fn write_pages(keys: &mut Keyspace, key: &[u8], pages: usize) {
+    let patches: Vec<_> = (0..pages).map(|page| (page << 10, &b"x"[..])).collect();
+    keys.patch_string(key, &patches, "setbit");
+}
+
+/// Runs iterations until no key is left. Returns the most facts that one of them has removed.
+fn longest_step(
+    keys: &mut Keyspace,
+    facts: impl Fn(&Keyspace) -> usize,
+    mut step: impl FnMut(&mut Keyspace),
+) -> usize {
+    let steps = std::iter::from_fn(|| {
+        let before = (keys.stored() > 0).then(|| facts(keys))?;
+        step(keys);
+        keys.assert_invariants();
+        Some(before - facts(keys))
+    });
+    let longest = steps.take(100).max().unwrap();
+    assert_eq!(keys.stored(), 0);
+    longest
+}
+
+#[test]
+fn each_kind_of_removal_counts_pages_increments_and_all_its_keys() {
+    let names: Vec<[u8; 1]> = (0..40).map(|n| [n]).collect();
+    let facts = |keys: &Keyspace| {
+        let views = names.iter().filter_map(|key| keys.view(key));
+        views.map(|view| view.removal_len() + view.added().map_or(0, Added::len) / 5).sum()
+    };
+    let fills: [fn(&mut Keyspace, &[u8]); 4] = [
+        |keys, key| write_pages(keys, key, 300),
+        |keys, key| write_pages(keys, key, if key == [0] { 12_000 } else { 5 }),
+        |keys, key| (0..1_500).for_each(|_| _ = keys.increment(key, 1).unwrap()),
+        |keys, key| (0..300_u16).for_each(|n| _ = keys.add_members(key, &[&n.to_be_bytes()]).unwrap()),
+    ];
+    for (row, fill) in fills.into_iter().enumerate() {
+        let mut full = keyspace();
+        names.iter().for_each(|key| fill(&mut full, key));
+        for kind in ["delete", "flush", "purge"] {
+            let (mut keys, mut last) = (keyspace(), None);
+            merge(&mut keys, &full);
+            keys.allow_parts();
+            match kind {
+                "delete" => assert!(names.iter().all(|key| keys.delete_lazily(key))),
+                "flush" => assert!(keys.hide_all(Database::default())),
+                _ => names.iter().for_each(|key| keys.expire(key, full.now + 60_000)),
+            }
+            assert!(facts(&full) - facts(&keys) <= 4_500, "{kind} of row {row}");
+            keys.now += 60_000;
+            let longest = longest_step(&mut keys, facts, |keys| {
+                if !keys.hidden.is_empty() {
+                    keys.remove_any(MAX_REMOVED_MEMBERS, u64::MAX);
+                } else if kind == "flush" {
+                    keys.flush_some();
+                } else {
+                    let permit = Permit {
+                        version: keys.all[0].version().clone(),
+                        time: keys.now,
+                        keeps_deadlines: false,
+                    };
+                    last = keys.purge(0, &permit, last.as_ref(), None);
+                }
+            });
+            assert!(longest <= 4_800, "{kind} of row {row}: {longest}");
+        }
+    }
+}
+
+#[test]
+fn no_node_reads_a_string_whose_pages_are_being_removed() {
+    for sets_again in [false, true] {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        write_pages(&mut here, KEY, 3 * MAX_REMOVED_MEMBERS);
+        merge(&mut there, &here);
+        here.hide(KEY);
+        if sets_again {
+            there.set_string(KEY, StringValue::new(&b"new"[..], NEVER));
+            write_pages(&mut there, KEY, 2 * MAX_REMOVED_MEMBERS);
+            merge(&mut here, &there);
+        }
+        let expected = there.text(KEY).unwrap().filter(|_| sets_again).map(Vec::from);
+        while !here.remove_some(&KEY.into()) {
+            merge(&mut there, &here);
+            assert!(there.text(KEY).unwrap().as_deref() == expected.as_deref());
+        }
+        assert!(here.text(KEY).unwrap().as_deref() == expected.as_deref());
+        assert_eq!(here.stored(), usize::from(sets_again));
+    }
+}
+
+#[test]
+fn the_removal_beneath_a_string_spares_its_pages() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    here.allow_parts();
+    here.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+    merge(&mut there, &here);
+    write_pages(&mut there, KEY, 2 * MAX_REMOVED_MEMBERS);
+    merge(&mut here, &there);
+    assert!((0..5).any(|_| here.remove_some(&KEY.into())));
+    assert!(here.text(KEY).unwrap() == there.text(KEY).unwrap() && here.view(KEY).unwrap().len() == 0);
+}
+
+#[test]
+fn strong_keys_purge_a_paged_string_without_hiding_it() {
+    let mut keys = Keyspace::sequential();
+    write_pages(&mut keys, KEY, 2 * MAX_REMOVED_MEMBERS + 1);
+    keys.expire(KEY, keys.now + 1);
+    keys.now += 1;
+    let permit = Permit { version: keys.all[0].version().clone(), time: keys.now, keeps_deadlines: false };
+    assert_eq!(std::iter::from_fn(|| keys.purge(0, &permit, None, None)).take(10).count(), 2);
+    assert_eq!((keys.stored(), keys.stats().expired), (0, 1));
+}
+
+#[test]
+fn a_single_counter_is_deleted_at_once() {
+    let mut keys = keyspace();
+    (0..25_000).for_each(|_| _ = keys.increment(KEY, 1).unwrap());
+    keys.allow_parts();
+    assert!(keys.delete_lazily(KEY) && !keys.is_removing());
 }
