@@ -53,6 +53,11 @@ pub(crate) trait Operation {
         true
     }
 
+    /// Returns the key of an operation that certainly creates it if it is missing.
+    fn created_key(&self) -> Option<&[u8]> {
+        None
+    }
+
     /// Returns true if the operation may take long, and others like it have had the time of this iteration.
     fn must_yield(&self) -> bool {
         false
@@ -197,6 +202,14 @@ impl Db {
             if operation.must_yield() {
                 request.pin = self.pin(&request.shards);
                 self.retry(ticket);
+                return Ok(Progress::Waiting);
+            }
+            // Without a new value, removing an expired one would be a purge without a round.
+            if let Some(key) = operation.created_key()
+                && self.keys.has_large_expired_value(key)
+                && self.admit_write(true).is_ok()
+            {
+                self.defer(ticket, request, key);
                 return Ok(Progress::Waiting);
             }
             self.keys.allow_parts();
@@ -375,6 +388,7 @@ mod tests {
     use crate::cluster::membership::MemberState;
     use crate::keyspace::Keyspace;
     use crate::keyspace::entry::StringValue;
+    use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
     use crate::keyspace::sharding::Sharding;
 
     const TICKET: Ticket = Ticket::Client { slot: 0, id: 1 };
@@ -388,6 +402,14 @@ mod tests {
     impl Operation for Write {
         fn would_reset(&self, _: &Db) -> bool {
             self.would_reset
+        }
+
+        fn keys(&self) -> Option<Vec<Blob>> {
+            Some(vec![b"key"[..].into()])
+        }
+
+        fn created_key(&self) -> Option<&[u8]> {
+            Some(b"key")
         }
 
         fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
@@ -417,6 +439,23 @@ mod tests {
             assert_eq!(resume(&mut db, HOLD_TIMEOUT, &mut request, &mut write), outcome);
             assert_eq!(write.has_run, catches_up);
         }
+    }
+
+    #[test]
+    fn a_write_waits_until_a_large_expired_value_is_removed_in_parts() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(b"key", &[&n.to_be_bytes()]));
+        db.keys.expire(b"key", db.keys.now() + 1);
+        db.keys.set_now(db.keys.now() + 1);
+        let (mut request, mut write) =
+            (Request::new([0][..].into(), Consistency::One, 1_000), Write::default());
+        let mut iterations = 0;
+        while db.advance(TICKET, &mut request, Wake::Retry, &mut write) == Ok(Progress::Waiting) {
+            db.free_some();
+            iterations += 1;
+        }
+        assert_eq!((iterations, write.has_run, db.keys.stats().expired), (3, true, 1));
+        assert!(!db.keys.has_large_expired_value(b"key"));
     }
 
     #[test]

@@ -48,6 +48,12 @@ impl Operation for Work {
         (!keys.is_empty()).then_some(keys)
     }
 
+    fn created_key(&self) -> Option<&[u8]> {
+        // Any request of a batch may make all of it fail.
+        let [request] = &*self.requests else { return None };
+        request.creates_key().then(|| request.key())
+    }
+
     fn is_write(&self) -> bool {
         self.is_write
     }

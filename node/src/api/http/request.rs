@@ -348,6 +348,11 @@ impl Request {
         db.would_reset(&self.key, &effect)
     }
 
+    /// Returns true if the request cannot fail on a missing key, and creates it.
+    pub(super) fn creates_key(&self) -> bool {
+        self.act.adds_data() && !matches!(self.act, Act::Put(_, Some(_)))
+    }
+
     pub(super) fn puts_value(&self) -> bool {
         matches!(self.act, Act::Put(..))
     }
