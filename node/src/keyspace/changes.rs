@@ -19,6 +19,8 @@ use super::entry::Blob;
 const MAX_BYTES: usize = 16 << 20;
 const CHANGE_BYTES: usize = 128;
 const MEMORY_SHARE: u64 = 32;
+/// The room for changes under any limit, so that a watcher that keeps up is not reset.
+const MIN_BYTES: u64 = 256 << 10;
 /// The number of watches that a tick visits at least, to drop those whose clients are done.
 const MIN_PRUNED: usize = 1_000;
 /// The time after the last request when recording stops, in milliseconds.
@@ -129,8 +131,8 @@ impl Changes {
             None => self.bytes += size_of_change(&key),
         }
         self.keys.insert(self.last, key);
-        let max_bytes =
-            self.memory_limit.map_or(u64::MAX, |limit| limit / MEMORY_SHARE).min(MAX_BYTES as u64);
+        let share = self.memory_limit.map_or(u64::MAX, |limit| limit / MEMORY_SHARE);
+        let max_bytes = share.clamp(MIN_BYTES, MAX_BYTES as u64);
         while self.bytes as u64 > max_bytes
             && let Some((number, key)) = self.keys.pop_first()
         {
@@ -281,6 +283,15 @@ mod tests {
         let start = changes.now(0);
         (0..2_000).for_each(|n| changes.add(format!("{n:1000}").as_bytes()));
         assert_eq!((since(&mut changes, start), changes.keys.len(), changes.numbers.len()), (None, 469, 469));
+    }
+
+    #[test]
+    fn the_smallest_memory_limit_leaves_room_for_changes() {
+        let mut changes = Changes::default();
+        changes.set_memory_limit(Some(1));
+        let start = changes.now(0);
+        (0..1_000).for_each(|n| changes.add(format!("city:{n}").as_bytes()));
+        assert_eq!(since(&mut changes, start).map(|keys| keys.len()), Some(1_000));
     }
 
     #[test]
