@@ -61,6 +61,7 @@ fn an_option_sets_the_level_of_clients_that_choose_none() {
     let options = ["--redis".into(), redis.to_string(), "--consistency".into(), "quorum".into()];
     let (node, mut client) = (Node::start_with(&data, port, &[absent], &options), Redis::connect(redis));
     assert!(client.ask("SET k a").starts_with("NOQUORUM"));
+    assert_eq!(client.ask("REJOIN.BOUNDED INCRBY tea 2; REJOIN.BOUNDED DECRBY tea 1"), "1 1");
     assert_eq!(client.ask("REJOIN.CONSISTENCY one; SET k a"), "OK");
     assert_eq!(client.ask("RESET; REJOIN.CONSISTENCY"), "quorum");
     let status = |path: &str| node.ask("GET", path, "", "").0;

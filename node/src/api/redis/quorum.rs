@@ -13,7 +13,7 @@ use std::ops::Range;
 use smallvec::smallvec;
 
 use super::client::{Session, Silence, Step};
-use super::commands::{Args, find};
+use super::commands::{Args, Command, find};
 use super::error::ErrorReply;
 use super::reply::Reply;
 use crate::cluster::quorum::{Consistency, Outcome};
@@ -23,11 +23,15 @@ use crate::error::Error;
 impl Session {
     /// Returns true if a request shares its quorums with its neighbours. Earlier answers must not wait for one that blocks.
     pub(super) fn shares_quorums(&self, db: &Db, args: Args<'_>) -> bool {
+        // A request for a bounded counter uses no shard, and has no quorums.
+        let has_quorums =
+            |it: &Command| it.accepts(args) && !it.shards_of(db.keys.sharding(), args).is_empty();
         self.level != Consistency::One
             && db.keys.has_one_log()
             && self.transaction.is_none()
             && self.silence == Silence::Off
-            && args.first().and_then(|name| find(name)).is_some_and(|it| it.uses_keys() && !it.may_block())
+            && (args.first().and_then(|name| find(name)))
+                .is_some_and(|it| it.uses_keys() && !it.may_block() && has_quorums(it))
     }
 
     /// Begins the write quorum for the answers that wait, unless the last request is still running.
