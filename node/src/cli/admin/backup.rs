@@ -38,7 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// `rejoin restore --help`.
 ///
 /// Exit status: 0 if the backup is complete, 2 if none was written. With 1, it lacks chunks of objects, or
-/// comes from the directory of a node that was still joining, and is in FILE.incomplete.
+/// comes from the directory of a node that was still joining or has left shards to NATS, and is in
+/// FILE.incomplete.
 #[derive(Debug, PartialEq, Args)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Backup {

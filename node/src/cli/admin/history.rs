@@ -15,9 +15,8 @@ use crate::storage::history;
 /// must be stopped. Nothing is changed. The node must have run with `--keep-history DAYS`.
 ///
 /// Each line has a time (UTC), the writer, and the change. The writer is `this node`, or the
-/// beginning of another node's id. With several shards, a node has a separate id for each.
-/// So the writes of one node to one key always have the same id, and those to different keys may
-/// have different ids.
+/// beginning of another node's replica id, which is not its id in `rejoin status`. A node has a
+/// replica id for each shard, so its writes to different keys may have different ids.
 ///
 /// Exit status: 0 if there are writes, 1 if there are none, 2 if the directory could not be read.
 #[derive(Debug, PartialEq, Args)]
