@@ -498,12 +498,17 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the length of the visible collection if it hides one of another type, which shows once it is empty.
-    pub(crate) fn len_over_hidden(self) -> Option<usize> {
-        let (more, sorted) = (self.more?, self.sorted().map_or(0, DotMap::len));
-        let all = [more.set.len(), more.hash.len(), more.list.len(), sorted, self.stream().is_some().into()];
-        let mut lengths = all.into_iter().filter(|len| *len > 0);
-        lengths.next().filter(|_| lengths.next().is_some())
+    /// Returns the length of each collection; 1 for a stream. The first one hides the others until it is empty.
+    pub(crate) fn collection_lens(self) -> impl Iterator<Item = usize> {
+        let (sorted, stream) = (self.sorted().map_or(0, DotMap::len), self.stream().is_some().into());
+        let all = self.more.map(|more| [more.set.len(), more.hash.len(), more.list.len(), sorted, stream]);
+        all.into_iter().flatten().filter(|len| *len > 0)
+    }
+
+    /// Returns true if the visible set, hash or sorted set has a member.
+    pub(crate) fn has_member(self, name: &[u8]) -> bool {
+        let has_field = || self.hash().or(self.sorted()).is_some_and(|fields| fields.get(name).is_some());
+        self.set().map_or_else(has_field, |set| set.contains(name))
     }
 
     /// Returns the numbers that were added to the text.

@@ -37,6 +37,37 @@ fn a_batch_that_fails_has_written_nothing() {
 }
 
 #[test]
+fn a_batch_is_refused_only_if_one_of_its_requests_would_be() {
+    const REQUESTS: [(&str, &str); 9] = [
+        ("PUT", "sets/#/a"),
+        ("DELETE", "sets/#/a"),
+        ("DELETE", "sets/#/b"),
+        ("PUT", "hashes/#/a"),
+        ("DELETE", "hashes/#/a"),
+        ("POST", "sorted/#/a"),
+        ("DELETE", "sorted/#/a"),
+        ("POST", "lists/#"),
+        ("DELETE", "lists/#"),
+    ];
+    let (data, [port]) = (Data::new("batch-types"), free_ports());
+    let node = Node::start_with(&data, port, &[], &["--durability".into(), "none".into()]);
+    let send = |key: &str, requests: &[(&str, &str)]| {
+        let items = requests.iter().map(|(method, path)| {
+            serde_json::json!({"method": method, "path": format!("/v1/{}", path.replace('#', key)), "body": 1})
+        });
+        node.ask("POST", "/v1/batch", "", &items.collect::<serde_json::Value>().to_string()).0 == 200
+    };
+    // The first request precedes the batch, or begins it.
+    for n in 0..2 * REQUESTS.len().pow(3) {
+        let requests = [0, 1, 2].map(|digit| REQUESTS[n / 2 / REQUESTS.len().pow(digit) % REQUESTS.len()]);
+        let (single, whole) = (format!("single{n}"), format!("whole{n}"));
+        let expected = requests.iter().all(|request| send(&single, &[*request]));
+        let (before, batch) = requests.split_at(n % 2);
+        assert_eq!(send(&whole, before) && send(&whole, batch), expected, "{before:?}, {batch:?}");
+    }
+}
+
+#[test]
 fn writing_an_equal_value_removes_its_expiry() {
     let (data, [port, redis]) = (Data::new("equal-value"), free_ports());
     let (node, mut client) = with_redis(&data, port, redis, &[]);

@@ -248,10 +248,25 @@ struct Checked<'a> {
 
 enum Found<'a> {
     Text(Number<'a>),
-    /// If it hides a collection of another type, with the number of members that it has at least.
-    Collection(Kind, Option<usize>),
+    Collection(Collection<'a>),
     /// A removal may have uncovered another value. Only a request that replaces the key is sure to succeed.
     Unknown,
+}
+
+/// A collection ends with its last member, and a later request may then use its key for another type.
+struct Collection<'a> {
+    kind: Kind,
+    len: usize,
+    /// False if the batch has created it.
+    is_stored: bool,
+    /// The members that the batch has added (true) or removed.
+    members: HashMap<&'a [u8], bool>,
+}
+
+impl Collection<'_> {
+    fn new(kind: Kind, len: usize) -> Self {
+        Collection { kind, len, is_stored: len > 0, members: HashMap::new() }
+    }
 }
 
 impl<'a> Checked<'a> {
@@ -260,13 +275,14 @@ impl<'a> Checked<'a> {
             let entry = self.db.keys.peek(key)?;
             Some(match entry.view().kind()? {
                 Kind::Text => Found::Text(Number::of(entry.view())),
-                kind => Found::Collection(kind, entry.view().len_over_hidden()),
+                kind => Found::Collection(Collection::new(kind, entry.view().collection_lens().next()?)),
             })
         })
     }
 
     /// Returns the value that a request will leave.
-    fn check(&mut self, Request { key, act, .. }: &'a Request) -> Result<Option<Found<'a>>, ApiError> {
+    fn check(&mut self, request: &'a Request) -> Result<Option<Found<'a>>, ApiError> {
+        let Request { key, act, .. } = request;
         let add = |mut number: Number<'a>, by| number.add(by).map(|()| Some(Found::Text(number)));
         Ok(match act {
             Act::Put(text, over) => {
@@ -282,19 +298,36 @@ impl<'a> Checked<'a> {
             }
             _ => match (self.take_value(key), act) {
                 (None, Act::Increment(by)) => add(Number::new(b"0"), by)?,
-                (None, _) => act.adds_data().then_some(Found::Collection(act.kind(), None)),
+                (None, _) => self.change(Collection::new(act.kind(), 0), request),
                 (Some(Found::Text(number)), Act::Increment(by)) => add(number, by)?,
                 (Some(Found::Text(number)), Act::Count) => {
                     finite(&number.read())?;
                     Some(Found::Text(number))
                 }
-                (Some(Found::Collection(kind, len)), _) if kind == act.kind() => {
-                    let len = len.map(|len| len - usize::from(matches!(act, Act::Remove(_) | Act::Pop(_))));
-                    Some(if len == Some(0) { Found::Unknown } else { Found::Collection(kind, len) })
-                }
+                (Some(Found::Collection(old)), _) if old.kind == act.kind() => self.change(old, request),
                 _ => return Err(Error::WrongType.into()),
             },
         })
+    }
+
+    /// Returns the value that a request for a collection will leave.
+    fn change(&self, mut all: Collection<'a>, Request { key, part, act }: &'a Request) -> Option<Found<'a>> {
+        let (is_stored, adds) = (all.is_stored, act.adds_data());
+        let stored = || is_stored.then(|| self.db.keys.peek(key)).flatten();
+        if act.is_write() {
+            let had_member = match act {
+                Act::Push(..) => false,
+                Act::Pop(_) => all.len > 0,
+                _ => (all.members.insert(part, adds))
+                    .unwrap_or_else(|| stored().is_some_and(|entry| entry.view().has_member(part))),
+            };
+            all.len = all.len + usize::from(adds) - usize::from(had_member);
+        }
+        if all.len > 0 {
+            return Some(Found::Collection(all));
+        }
+        // Nodes may have created collections of several types concurrently.
+        stored().filter(|entry| entry.view().collection_lens().count() > 1).map(|_| Found::Unknown)
     }
 
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
