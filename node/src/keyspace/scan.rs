@@ -1,6 +1,5 @@
 //! Listing, counting and sampling the keys of a database.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use rejoin::codec::Packed;
@@ -11,7 +10,7 @@ use super::entry::{Blob, Entry, Keys, NEVER};
 use super::lazy_free::Flush;
 use super::{Keyspace, Position};
 
-/// The maximum number of keys that are looked up to count those that were written during a flush.
+/// The maximum number of keys that are looked up to count those that are hidden, or were written during a flush.
 const MAX_COUNTED: usize = 20_000;
 
 impl Keyspace {
@@ -39,11 +38,11 @@ impl Keyspace {
     pub(crate) fn count(&self, database: Database, shards: Range<usize>) -> usize {
         let is_here = |key: &[u8]| Database::of(key) == database && shards.contains(&self.of(key));
         if let Some(flush) = self.flushes.get(&database) {
-            return count_in(&flush.written, |key| is_here(key) && self.has(key));
+            return count_in(flush.written.iter(), |key| is_here(key) && self.has(key));
         }
         let is_counted =
-            |key: &&Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
-        let hidden = self.hidden.keys().filter(is_counted).count();
+            |key: &Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
+        let hidden = count_in(self.hidden.keys(), is_counted);
         shards.map(|shard| self.unexpired(database, shard)).sum::<usize>().saturating_sub(hidden)
     }
 
@@ -57,7 +56,7 @@ impl Keyspace {
     /// Returns the number of a database's visible keys that have a deadline.
     pub(crate) fn expiring(&self, database: Database) -> usize {
         if let Some(flush) = self.flushes.get(&database) {
-            return count_in(&flush.written, |key| self.expires_at(key).is_some_and(|at| at != NEVER));
+            return count_in(flush.written.iter(), |key| self.expires_at(key).is_some_and(|at| at != NEVER));
         }
         self.indexes.iter().map(|index| index.expiring(database, self.now)).sum()
     }
@@ -139,8 +138,9 @@ fn locate(counts: impl Iterator<Item = usize>, mut n: usize) -> Option<(usize, u
 }
 
 /// Returns the number of keys that meet a condition. For many, it is extrapolated from a sample.
-fn count_in(keys: &BTreeSet<Blob>, is_counted: impl Fn(&Blob) -> bool) -> usize {
-    let sample = keys.iter().step_by(keys.len().div_ceil(MAX_COUNTED).max(1));
+fn count_in<'a>(keys: impl ExactSizeIterator<Item = &'a Blob>, is_counted: impl Fn(&Blob) -> bool) -> usize {
+    let len = keys.len();
+    let sample = keys.step_by(len.div_ceil(MAX_COUNTED).max(1));
     let size = sample.len().max(1);
-    sample.filter(|key| is_counted(key)).count() * keys.len() / size
+    sample.filter(|key| is_counted(key)).count() * len / size
 }
