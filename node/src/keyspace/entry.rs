@@ -34,8 +34,7 @@ use rejoin::codec::Packed;
 use rejoin::kernel::{Boxed, Change, DotMap, Editable, Handle, Newtype};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
-pub(crate) use self::chunks::set_over_members;
-use self::chunks::{Chunks, Written, replace_text};
+use self::chunks::{Chunks, Written, write_text};
 use self::deadline::{Deadline, carry_over};
 pub(crate) use self::deadline::{begin, expire, repeat_expiry};
 use self::decimal::{float, integer, is_fine, text_of};
@@ -44,7 +43,7 @@ pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
 use self::number::Addend;
 pub(crate) use self::number::Number;
-use self::pages::{MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
+use self::pages::{Base, MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
 pub(crate) use self::parts::Part;
 use self::parts::Parts;
 use self::registers::{Registers, Sketch};
@@ -380,6 +379,13 @@ impl<'a> View<'a> {
         self.large().map(|large| &large.pages).filter(|pages| !pages.is_empty())
     }
 
+    /// Returns the changed pages of texts that were replaced. No reader sees them.
+    pub(crate) fn former_pages(self) -> impl Iterator<Item = (Base, u16)> {
+        let texts = move || self.text.into_iter().flat_map(|texts| texts.inner().values());
+        let pages = self.pages().into_iter().flatten().map(|(page, _)| *page);
+        pages.filter(move |((base, _), _)| texts().all(|(time, _)| time != base))
+    }
+
     fn paged(self) -> Option<Text<'a>> {
         Text::paged(self.text?, self.large()?)
     }
@@ -559,9 +565,15 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
 /// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
 /// that another node sets concurrently.
 pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
+    entry.more.clear();
+    rewrite_text(entry, bytes);
+}
+
+/// Does the same, but removes none of the [`Collections`].
+pub(crate) fn rewrite_text(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
     let terms = CONTINUED | view(entry).last_set_at() << 2;
     carry_over(entry);
-    replace_text(entry, StringValue { bytes: bytes.into(), terms });
+    write_text(entry, StringValue { bytes: bytes.into(), terms });
     clear_increments(entry);
 }
 
@@ -604,7 +616,13 @@ pub(crate) fn clear_increments(entry: &mut Handle<'_, Entry>) {
 
 /// Replaces everything by a text.
 pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: StringValue) {
-    replace_text(entry, text);
+    entry.more.clear();
+    set_text(entry, text);
+}
+
+/// Does the same, but removes none of the [`Collections`].
+pub(crate) fn set_text(entry: &mut Handle<'_, Entry>, text: StringValue) {
+    write_text(entry, text);
     entry.extras.clear();
 }
 

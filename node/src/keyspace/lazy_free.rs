@@ -6,8 +6,8 @@
 //! the removal was not confirmed either.
 //!
 //! A string is written at once over a large value, since it takes precedence over members. So it stays in one
-//! transaction with the other writes of its request. The members are removed afterwards, and all requests for the
-//! key wait for that.
+//! transaction with the other writes of its request. The members or pages are removed afterwards, and all requests for
+//! the key wait for that.
 //!
 //! New members would mix with the old ones. So a new collection waits as the *successor* of the removal, and is
 //! written with its last part. Its request has been executed by then, so nothing can refuse it any more. It also
@@ -357,22 +357,21 @@ impl Keyspace {
         true
     }
 
-    /// Writes a string with `write`, or with `write_over` if that leaves many members to be removed in parts.
-    pub(super) fn overwrite<T>(
-        &mut self,
-        key: &[u8],
-        value: T,
-        write: impl FnOnce(&mut Handle<'_, Entry>, T),
-        write_over: impl FnOnce(&mut Handle<'_, Entry>, T),
-    ) {
+    /// Writes the text of a string, and removes the members and pages of the former value: in parts, if they are many.
+    /// Those of an expired value go at once, since other nodes would read them beneath the string.
+    pub(super) fn overwrite(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
         let may_wait = self.unfinished.is_some();
         let has_members = self.write(key, |entry| {
-            let is_large = may_wait && view(entry).is_large() && !view(entry).has_text_parts();
+            let is_large = may_wait && view(entry).is_large();
             if is_large {
-                write_over(entry, value)
+                entry.more.edit(|more| {
+                    more.large.edit(|large| large.chunks.clear());
+                    more.rare.edit(|rare| Registers::clear(&mut rare.registers));
+                });
             } else {
-                write(entry, value)
+                entry.more.clear();
             }
+            write(entry);
             is_large
         });
         if has_members {
@@ -405,8 +404,10 @@ impl Keyspace {
         self.finish_merging(key);
         if self.has_string(key) {
             let (shard, now) = (self.of(key), self.now);
+            let pages = self.view(key).into_iter().flat_map(View::former_pages).collect();
             self.writer_of(shard).edit_at(now, |keys| {
                 keys.entry(key.into()).more.edit(|more| {
+                    RemovedPart { pages, ..RemovedPart::default() }.remove_from(more);
                     more.set.clear();
                     more.hash.clear();
                     more.list.clear();
@@ -499,7 +500,8 @@ impl Keyspace {
             return !self.is_removing_key(key);
         }
         if self.overwritten.contains(key) {
-            if self.has_string(key) && self.view(key).is_some_and(|view| view.len() > 0 && view.is_large()) {
+            let has_rest = |view: View<'_>| view.len() > 0 || view.former_pages().next().is_some();
+            if self.has_string(key) && self.view(key).is_some_and(|view| has_rest(view) && view.is_large()) {
                 self.remove_part(key, 0, None);
                 return false;
             }
@@ -624,16 +626,20 @@ impl Keyspace {
                 .collect()
         };
         let stream = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
-        // The pages beneath a string are its own.
-        let large = more.large.get().filter(|_| !self.overwritten.contains(key));
-        let pages = large.into_iter().flat_map(|large| large.pages.iter().skip(first).take(len));
+        // Other nodes may have changed a new string already.
+        let pages = if self.overwritten.contains(key) {
+            self.view(key).into_iter().flat_map(View::former_pages).take(len).collect()
+        } else {
+            let all = more.large.get().into_iter().flat_map(|large| large.pages.iter().skip(first));
+            all.take(len).map(|(page, _)| *page).collect()
+        };
         let mut part = RemovedPart {
             set: more.set.inner().iter().skip(first).take(len).map(|(member, _)| member.clone()).collect(),
             hash: names(&more.hash),
             sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
             list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
             stream: stream.skip(first).take(len).collect(),
-            pages: pages.map(|(page, _)| *page).collect(),
+            pages,
         };
         let long_members = if self.is_cache() { part.split_off_long() } else { Vec::new() };
         for part in long_members.iter().chain([&part]) {

@@ -79,21 +79,9 @@ impl Default for Written<'_> {
     }
 }
 
-/// Writes a text in place of the former one, its pages, and any members.
+/// Writes a text in place of the former one. The caller has removed its chunks.
 #[inline]
-pub(super) fn replace_text(entry: &mut Handle<'_, Entry>, text: StringValue) {
-    entry.more.clear();
-    write_text(entry, text);
-}
-
-/// Replaces a value without chunks or pages by a text, but leaves its members.
-pub(crate) fn set_over_members(entry: &mut Handle<'_, Entry>, text: StringValue) {
-    write_text(entry, text);
-    entry.extras.clear();
-}
-
-#[inline]
-fn write_text(entry: &mut Handle<'_, Entry>, text: StringValue) {
+pub(super) fn write_text(entry: &mut Handle<'_, Entry>, text: StringValue) {
     let is_large = (MIN_CHUNKED_BYTES..=MAX_CHUNKED_BYTES).contains(&text.bytes.len());
     let text = if is_large { write_chunks(entry, &text) } else { text };
     entry.text.edit(|register| register.set(text));

@@ -58,6 +58,12 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
+    pub(crate) fn clear(registers: &mut Edit<'_, Registers>) {
+        let mut parts = registers.inner();
+        parts.first.clear();
+        parts.blocks.clear();
+    }
+
     /// Raises some registers, which are in order, of the text with a time.
     pub(crate) fn raise(registers: &mut Edit<'_, Registers>, time: Ticks, new: &[Register]) {
         if registers.first(time).map(|list| list.len()).sum::<usize>() + 3 * new.len() < PACKED_BYTES {

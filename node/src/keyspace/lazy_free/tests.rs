@@ -504,6 +504,51 @@ fn the_removal_beneath_a_string_spares_its_pages() {
 }
 
 #[test]
+fn a_string_replaces_the_pages_of_another_in_parts() {
+    let mut full = keyspace();
+    write_pages(&mut full, KEY, 3 * MAX_REMOVED_MEMBERS);
+    full.expire(KEY, full.now + 60_000);
+    for expires_at in [NEVER, full.now + 60_000] {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        merge(&mut here, &full);
+        here.allow_parts();
+        if expires_at == NEVER {
+            here.set_string(KEY, StringValue::new(&b"new"[..], NEVER));
+        } else {
+            here.rewrite_string(KEY, b"new".into(), "set");
+        }
+        assert_eq!(here.expires_at(KEY), Some(expires_at));
+
+        // The page that another node writes into the new string stays.
+        merge(&mut there, &here);
+        there.patch_string(KEY, &[(5_000, b"x")], "setrange");
+        merge(&mut here, &there);
+        let expected = [&b"new"[..], &[0; 4_997], b"x"].concat();
+        let mut left = vec![here.members_of(KEY)];
+        while here.is_removing() {
+            here.remove_some(&KEY.into());
+            here.assert_invariants();
+            assert!(here.text(KEY).unwrap().unwrap() == expected);
+            left.push(here.members_of(KEY));
+        }
+        left.dedup();
+        assert_eq!(left, [3, 2, 1, 0].map(|parts| parts * MAX_REMOVED_MEMBERS + 1));
+    }
+}
+
+#[test]
+fn no_node_reads_expired_members_beneath_a_string() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    here.expire(KEY, here.now + 1);
+    here.now += 1;
+    here.allow_parts();
+    here.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+    merge(&mut there, &here);
+    assert!(matches!(there.set(KEY), Err(crate::error::Error::WrongType)));
+}
+
+#[test]
 fn strong_keys_purge_a_paged_string_without_hiding_it() {
     let mut keys = Keyspace::sequential();
     write_pages(&mut keys, KEY, 2 * MAX_REMOVED_MEMBERS + 1);

@@ -12,7 +12,7 @@ use rejoin::{Codec, Dot, ReplicaId, Version};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Patch, Text};
-use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set, set_over_members, view};
+use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite_text, set, set_text};
 
 /// The number of intervals by which a token may be longer than the version of its shard.
 const MAX_EXTRA_INTERVALS: usize = 64;
@@ -53,7 +53,7 @@ impl Keyspace {
     /// Replaces a value of any type by a string.
     pub(crate) fn set_string(&mut self, key: &[u8], value: StringValue) {
         let expires_at = value.expires_at();
-        self.overwrite(key, value, set, set_over_members);
+        self.overwrite(key, |entry| set_text(entry, value));
         self.notify_set(key, expires_at);
     }
 
@@ -103,10 +103,7 @@ impl Keyspace {
     /// Replaces a string by one that was made from it. The expiry stays.
     pub(crate) fn rewrite_string(&mut self, key: &[u8], bytes: Vec<u8>, event: &'static str) {
         self.begin_rewrite(key);
-        self.overwrite(key, bytes, rewrite, |entry, bytes| {
-            let expires_at = view(entry).expires_at();
-            set_over_members(entry, StringValue::new(bytes, expires_at));
-        });
+        self.overwrite(key, |entry| rewrite_text(entry, bytes));
         self.notify(b'$', event, key);
     }
 }
