@@ -274,7 +274,7 @@ pub(crate) fn open(
     let begun = Instant::now();
     let of_disk =
         disk::Options { history: options.keep_history, memory: memory.filter(|_| options.nats.is_none()) };
-    let (own_thread, path) = (LoopThread::spawn("event-loop")?, data.clone());
+    let (own_thread, path) = (LoopThread::spawn("store")?, data.clone());
     let (disk, mut keys) = own_thread.run(move || {
         let (mut disk, mut keys) = Disk::open(&path, sharding, durability, of_disk, is_lazy)?;
         disk.store_recovered(&mut keys);
