@@ -1,22 +1,24 @@
 //! Amazon's S3 protocol. The crate `s3s` checks signatures, and parses requests and XML.
 //!
 //! ```text
-//! guard      the requests that are refused
-//! limits     the memory and the time that a body may take, and the connections of presigned URLs
-//! service    the way of a request to the data, and the form of errors
-//! checksum   the checksums of contents and of multipart uploads
-//! headers    the headers that are stored with an object, and conditions
-//! body       receiving and copying contents
-//! buckets    the operations on buckets
-//! objects    those on objects
-//! uploads    those on multipart uploads
-//! lists      lists of objects, versions and uploads
+//! guard         the requests that are refused
+//! limits        the memory and the time that a body may take, and the connections of presigned URLs
+//! service       the way of a request to the data, and the form of errors
+//! checksum      the checksums of contents and of multipart uploads
+//! headers       the headers that are stored with an object, and conditions
+//! header_case   the spelling of their names
+//! body          receiving and copying contents
+//! buckets       the operations on buckets
+//! objects       those on objects
+//! uploads       those on multipart uploads
+//! lists         lists of objects, versions and uploads
 //! ```
 
 mod body;
 mod buckets;
 mod checksum;
 mod guard;
+mod header_case;
 mod headers;
 mod limits;
 mod lists;
@@ -71,6 +73,9 @@ pub(crate) fn routes(
     let guests = Arc::new(Guests::new(max_connections));
     builder.set_access(Access { budgets: [options.memory; 2].map(Budgets::new), guests: guests.clone() });
     let (service, trusting) = (builder.build(), trusting.build());
+    let answer = async |port, permit, visitor, request| {
+        header_case::apply(answer(port, permit, visitor, request).await)
+    };
     Router::new().fallback(answer).with_state(Port { service, trusting, guests, is_stopping })
 }
 

@@ -67,7 +67,7 @@ impl S3 {
 
     pub fn send(self, head: &str, body: &[u8]) -> io::Result<Answer> {
         let Answer { status, head, body: mut rest } = self.begin(head, body)?;
-        let len = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let len = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
         let mut body = vec![0; len.unwrap_or(0)];
         rest.read_exact(&mut body)?;
         Ok(Answer { status, head, body })

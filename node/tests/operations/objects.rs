@@ -313,8 +313,8 @@ fn only_a_few_connections_of_presigned_urls_are_kept_alive() {
     host.ok("PUT /shop/a", b"tea");
     let guests = [(); 40].map(|()| host.s3().begin(&host.s3().presign("GET /shop/a", 0), b"").unwrap());
     assert!(guests.iter().all(|guest| guest.status == 200));
-    assert_eq!(guests.iter().filter(|guest| !guest.head.contains("connection: close")).count(), 32);
-    assert!(!host.ok("GET /shop/a", b"").head.contains("connection: close"));
+    assert_eq!(guests.iter().filter(|guest| !guest.head.contains("Connection: close")).count(), 32);
+    assert!(!host.ok("GET /shop/a", b"").head.contains("Connection: close"));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_repeated_completion_succeeds_only_with_the_same_parts() {
     let host = alone(&place);
     let id = host.ok("POST /shop/a?uploads=", b"").elements("UploadId").concat();
     let head = host.ok(&format!("PUT /shop/a?partNumber=1&uploadId={id}"), b"tea").head;
-    let etag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+    let etag = head.lines().find_map(|line| line.strip_prefix("ETag: ")).unwrap();
     let complete = |etag: &str, size: &str| {
         let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
         let xml = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
@@ -609,6 +609,17 @@ fn keys_keep_their_spaces_pluses_and_carriage_returns() {
     host.ok("PUT /shop/Icon%0D", b"a\r\n");
     assert_eq!(host.ok("GET /shop?prefix=I", b"").elements("Key"), ["Icon&#13;"]);
     assert_eq!(host.ok("GET /shop/Icon%0D", b"").body, b"a\r\n");
+}
+
+#[test]
+fn the_names_of_headers_are_spelled_as_by_amazon() {
+    let place = Data::new("objects-header-case");
+    let host = alone(&place);
+    assert!(host.ask("PUT /shop/a", &[("x-amz-meta-author", "Ada")], b"tea").head.contains("\nETag: "));
+    let head = host.ask("GET /shop/a", &[("range", "bytes=0-1")], b"").head;
+    for name in ["ETag", "Content-Length", "Content-Range", "Date", "Last-Modified", "x-amz-meta-author"] {
+        assert!(head.contains(&format!("\n{name}: ")), "{head}");
+    }
 }
 
 #[test]
