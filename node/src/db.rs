@@ -187,6 +187,7 @@ impl Db {
             }
         }
         let now = self.keys.now();
+        self.keys.set_subscribers(self.notified_clients());
         self.keys.changes_mut().set_memory_limit(self.memory.limit());
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
         self.limit_memory(self.memory.limit());

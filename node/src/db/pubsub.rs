@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::watchers::Watchers;
 use super::{Db, Role};
 pub(crate) use crate::cluster::wire::Message;
+use crate::cluster::wire::Subscription;
 use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::events::Notification;
@@ -64,6 +65,20 @@ impl Db {
         })
     }
 
+    /// Estimates the number of clients that receive the notifications for all keys, on this node and on the others.
+    pub(super) fn notified_clients(&self) -> usize {
+        const MAX_NAMES: usize = 64;
+
+        let count = |kind, own: &BTreeMap<Blob, BTreeSet<usize>>, prefix: &[u8]| {
+            let own = own.range(Blob::from(prefix)..).take_while(|(name, _)| name.starts_with(prefix));
+            let own = own.take(MAX_NAMES).map(|(_, slots)| slots.len());
+            let others = self.cluster.other_subscriptions(kind, prefix.into());
+            own.chain(others.take(MAX_NAMES).map(|(_, count)| count)).fold(0, usize::saturating_add)
+        };
+        let patterns = |prefix| count(Subscription::Pattern, &self.pubsub.patterns, prefix);
+        count(Subscription::Channel, &self.pubsub.exact, b"__keyevent@") + patterns(b"__key") + patterns(b"*")
+    }
+
     /// Queues a request that was executed for the monitors, if there are any.
     pub(crate) fn observe(&mut self, database: Database, client: &str, words: &[&[u8]]) {
         if !self.pubsub.monitors.is_empty() {
@@ -71,6 +86,38 @@ impl Db {
                 format!("{database} {client}"),
                 words.iter().map(|word| (*word).into()).collect(),
             ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Settings;
+    use crate::keyspace::Keyspace;
+    use crate::keyspace::entry::StringValue;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn a_purge_takes_shorter_steps_for_many_subscribers() {
+        for (channel, longest) in [("chat", 1_000), ("__keyevent@0__:expired", 25)] {
+            let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+            db.pubsub.exact.insert(channel.as_bytes().into(), (0..2_000).collect());
+            let deadline = db.keys.now() + 1;
+            for n in 0..1_200_u32 {
+                db.keys.set_string(n.to_string().as_bytes(), StringValue::new(&b"x"[..], deadline));
+            }
+            db.resume();
+            db.set_time(10, deadline + 10);
+            let steps: Vec<_> = (10..80)
+                .map(|uptime| {
+                    let before = db.keys.stored();
+                    db.tick(deadline + uptime, [uptime; 2]);
+                    db.resume();
+                    before - db.keys.stored()
+                })
+                .collect();
+            assert_eq!((steps.iter().max(), db.keys.stored()), (Some(&longest), 0), "{channel}");
         }
     }
 }

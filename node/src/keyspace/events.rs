@@ -25,6 +25,8 @@ pub(super) struct Events {
     classes: Vec<u8>,
     /// The notifications that are not published yet.
     pub(super) pending: Vec<Notification>,
+    /// An estimate of the clients that receive each notification, on all nodes.
+    pub(super) subscribers: usize,
     /// True while clients block on keys.
     has_waiters: bool,
     /// The keys that have gained members meanwhile.
@@ -63,6 +65,10 @@ impl Keyspace {
 
     pub(crate) fn set_notified_classes(&mut self, classes: Vec<u8>) {
         self.events.classes = classes;
+    }
+
+    pub(crate) fn set_subscribers(&mut self, count: usize) {
+        self.events.subscribers = count;
     }
 
     pub(crate) fn has_notifications(&self) -> bool {

@@ -10,6 +10,8 @@ use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS};
 
 /// The maximum number of entries that one step purges.
 const MAX_PURGED: usize = 1_000;
+/// The maximum number of notifications that the subscribers get for one step.
+const MAX_DELIVERIES: usize = 50_000;
 
 impl Keyspace {
     /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
@@ -53,7 +55,8 @@ impl Keyspace {
         let from = last.map_or(Bound::Included(&first), Bound::Excluded);
         // The time may have gone back since the round.
         let due = self.indexes[shard].due(from, permit.time.min(self.now));
-        let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
+        let max_len = (MAX_DELIVERIES / self.events.subscribers.max(1)).clamp(1, MAX_PURGED);
+        let mut due: Vec<Slot> = due.take(max_len).cloned().collect();
         let (mut weight, mut bytes, len) = (0, 0, due.len());
         let fits = |(_, key): &&Slot| {
             (weight, bytes) = (weight + self.view(key).map_or(0, View::removal_weight), bytes + key.len());
@@ -75,7 +78,7 @@ impl Keyspace {
             return Some(if is_purged { (large.0.saturating_sub(1), Blob::EMPTY) } else { large.clone() });
         }
         due.truncate(fit.max(1));
-        let next = due.last().filter(|_| due.len() < len || len == MAX_PURGED).cloned();
+        let next = due.last().filter(|_| due.len() < len || len == max_len).cloned();
         // The members that have answered may not know a later write, and may prolong the key yet.
         due.retain(|(_, key)| {
             permit.version.covers(&self.token(key))
