@@ -26,6 +26,7 @@ use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
 use crate::cluster::quorum::{Consistency, MAX_WAITING, Outcome, Wanted};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
@@ -53,8 +54,8 @@ pub(crate) trait Operation {
         true
     }
 
-    /// Returns the key of an operation that certainly creates it if it is missing.
-    fn created_key(&self) -> Option<&[u8]> {
+    /// Returns a key with a large expired value, which the operation would certainly replace.
+    fn expired_target(&self, _keys: &Keyspace) -> Option<&[u8]> {
         None
     }
 
@@ -205,8 +206,7 @@ impl Db {
                 return Ok(Progress::Waiting);
             }
             // Without a new value, removing an expired one would be a purge without a round.
-            if let Some(key) = operation.created_key()
-                && self.keys.has_large_expired_value(key)
+            if let Some(key) = operation.expired_target(&self.keys)
                 && self.admit_write(true).is_ok()
             {
                 self.defer(ticket, request, key);
@@ -386,7 +386,6 @@ mod tests {
     use super::*;
     use crate::cluster::Settings;
     use crate::cluster::membership::MemberState;
-    use crate::keyspace::Keyspace;
     use crate::keyspace::entry::StringValue;
     use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
     use crate::keyspace::sharding::Sharding;
@@ -408,8 +407,8 @@ mod tests {
             Some(vec![b"key"[..].into()])
         }
 
-        fn created_key(&self) -> Option<&[u8]> {
-            Some(b"key")
+        fn expired_target(&self, keys: &Keyspace) -> Option<&[u8]> {
+            keys.has_large_expired_value(b"key").then_some(b"key")
         }
 
         fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {

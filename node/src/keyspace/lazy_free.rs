@@ -483,6 +483,10 @@ impl Keyspace {
 
     /// Hides the expired value of a key, or the remains of a deleted one.
     pub(crate) fn hide_expired(&mut self, key: &[u8]) {
+        // A request for all keys does not wait for hidden ones, so it finds this one again.
+        if self.hidden.contains_key(key) {
+            return;
+        }
         if self.view(key).and_then(View::kind).is_some() {
             self.notify_expired(key);
         }

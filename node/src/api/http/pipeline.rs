@@ -14,6 +14,7 @@ use crate::db::Db;
 use crate::db::request::{self, Operation};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::Blob;
 
@@ -48,10 +49,10 @@ impl Operation for Work {
         (!keys.is_empty()).then_some(keys)
     }
 
-    fn created_key(&self) -> Option<&[u8]> {
+    fn expired_target(&self, keys: &Keyspace) -> Option<&[u8]> {
         // Any request of a batch may make all of it fail.
         let [request] = &*self.requests else { return None };
-        request.creates_key().then(|| request.key())
+        Some(request.key()).filter(|key| request.creates_key() && keys.has_large_expired_value(key))
     }
 
     fn is_write(&self) -> bool {

@@ -15,7 +15,9 @@ use crate::db::Db;
 use crate::db::request::{Operation, Progress, Request, ShardList};
 use crate::db::waits::Wake;
 use crate::error::Error;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
+use crate::keyspace::entry::decimal::{float, integer};
 use crate::keyspace::sharding::Sharding;
 use crate::ticket::Ticket;
 
@@ -53,6 +55,22 @@ impl Operation for Execution<'_> {
         transaction.map_or(writes(self.args[0]), |all| all.requests.iter().any(|request| writes(&request[0])))
     }
 
+    /// A write to a single key finds that out when it runs. These requests could not be repeated then.
+    fn expired_target(&self, keys: &Keyspace) -> Option<&[u8]> {
+        let is = |name: &[u8]| self.args[0].eq_ignore_ascii_case(name);
+        match &self.session.transaction {
+            None if is(b"mset") && self.session.is_authenticated && !self.session.is_subscribed() => {
+                expired_target(keys, self.args)
+            }
+            Some(all) if is(b"exec") && self.args.len() == 1 && !all.is_aborted => {
+                // A transaction that watches keys may write nothing.
+                let requests = self.session.watched.keys().next().is_none().then_some(&all.requests)?;
+                requests.iter().find_map(|request| expired_target(keys, request))
+            }
+            _ => None,
+        }
+    }
+
     fn must_yield(&self) -> bool {
         let is_script = |name: &[u8]| find(name).is_some_and(|command| command.has(Flags::SCRIPT));
         self.clients.scripts.must_yield()
@@ -85,10 +103,31 @@ impl Operation for Execution<'_> {
     }
 }
 
+/// Returns a key with a large expired value, if a request is one of the usual writes, and cannot fail on a missing key.
+fn expired_target<'a>(keys: &Keyspace, args: &'a [impl AsRef<[u8]>]) -> Option<&'a [u8]> {
+    let [name, rest @ ..] = args else { return None };
+    let is = |other: &str| name.as_ref().eq_ignore_ascii_case(other.as_bytes());
+    let expired = |key: &&[u8]| keys.has_large_expired_value(key);
+    if is("mset") && rest.len().is_multiple_of(2) {
+        return rest.iter().step_by(2).map(AsRef::as_ref).find(expired);
+    }
+    let key = rest.first().map(AsRef::as_ref).filter(expired)?;
+    let are_pairs = !rest.len().is_multiple_of(2);
+    let creates = ["sadd", "lpush", "rpush"].into_iter().any(is)
+        || is("set") && rest.len() == 2
+        || (is("hset") || is("hmset")) && are_pairs
+        || is("hincrby") && integer(rest[2].as_ref()).is_some()
+        || (is("zadd") || is("zincrby"))
+            && are_pairs
+            && rest[1..].iter().step_by(2).all(|score| float(score.as_ref()).is_some());
+    creates.then_some(key)
+}
+
 impl Execution<'_> {
     /// Executes a request, or leaves it in the session as a step.
     pub(super) fn begin(&mut self, db: &mut Db) {
-        if db.runs_inline(self.session.level) && !self.must_yield() {
+        if db.runs_inline(self.session.level) && !self.must_yield() && self.expired_target(&db.keys).is_none()
+        {
             return self.execute_inline(db);
         }
         let was_current = std::mem::take(&mut self.session.is_current);
@@ -314,7 +353,7 @@ mod tests {
     use crate::api::redis::multi_shard::Split;
     use crate::cluster::Settings;
     use crate::cluster::quorum::Wanted;
-    use crate::keyspace::Keyspace;
+    use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
 
     /// Runs `EXISTS` at the level `quorum`, shard by shard. After each step, other requests take all room
     /// for waits.
@@ -362,6 +401,51 @@ mod tests {
                 .advance(&mut db, request, wake, &answer);
         }
         assert_eq!((parts, &reply.bytes[..], db.keys.stored()), (5, &b":1\r\n"[..], 0));
+    }
+
+    #[test]
+    fn a_request_with_several_writes_waits_until_a_large_expired_value_is_removed_in_parts() {
+        for (requests, parts, answer, is_replaced) in [
+            ("MSET a 1 k 2", 3, "+OK", true),
+            ("MULTI; INCR a; SADD k x; EXPIRE k 60; EXEC", 3, "*3 :1 :1 :1", true),
+            ("MULTI; ZADD k 1 x 2 y; EXEC", 3, "*1 :2", true),
+            ("MULTI; HINCRBY k x 5; DBSIZE; EXEC", 2, "*2 :5 :1", true),
+            // Without a new value, the old one stays for a prolongation that may still arrive.
+            ("MSET k 1 a", 0, "-ERR", false),
+            ("MULTI; ZADD k XX CH 1 x; SREM k x; EXEC", 0, "*2 :0 :0", false),
+            ("MULTI; ZADD k nan x; HINCRBY k x y; HSET k a b c; EXEC", 0, "*3 -ERR", false),
+            ("SUBSCRIBE c; MSET k 1", 0, "-ERR", false),
+            ("MULTI; SADD k x; UNKNOWN; EXEC", 0, "-EXECABORT", false),
+            ("WATCH a; SET a 1; MULTI; SADD k x; EXEC", 0, "*-1", false),
+        ] {
+            let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+            let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+            let session = &mut Session { is_authenticated: true, ..Session::default() };
+            (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(b"k", &[&n.to_be_bytes()]));
+            db.keys.expire(b"k", db.keys.now() + 1);
+            db.keys.set_now(db.keys.now() + 1);
+            for request in requests.split("; ") {
+                let args: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
+                reply.bytes.clear();
+                Execution { clients, session, reply, args: &args }.begin(&mut db);
+            }
+            let mut steps = 0;
+            while let Some(Step::Request(pending)) = session.step.take() {
+                db.resume();
+                steps += 1;
+                let Pending { request, args, answer } = *pending;
+                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
+                    &mut db,
+                    request,
+                    Wake::Retry,
+                    &answer,
+                );
+            }
+            let reply = String::from_utf8_lossy(&reply.bytes).replace("\r\n", " ");
+            assert!(steps == parts && reply.starts_with(answer), "{requests}: {steps} steps, {reply}");
+            assert_eq!([db.keys.has(b"k"), !db.keys.has_large_expired_value(b"k")], [is_replaced; 2]);
+            assert_eq!(db.keys.stats().expired, u64::from(is_replaced));
+        }
     }
 
     #[test]
