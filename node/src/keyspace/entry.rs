@@ -43,7 +43,7 @@ pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
 use self::number::Addend;
 pub(crate) use self::number::Number;
-use self::pages::{Base, MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
+use self::pages::{Base, Granularity, MAX_WHOLE_BYTES, Pages, Patch, Text, bases_of};
 pub(crate) use self::parts::Part;
 use self::parts::Parts;
 use self::registers::{Registers, Sketch};
@@ -182,6 +182,11 @@ impl StringValue {
 
     fn is_implicit(&self) -> bool {
         self.terms == IMPLICIT
+    }
+
+    /// Returns true if the text only stands for a string that was created by writing [`pages`].
+    pub(crate) fn is_blank(&self) -> bool {
+        self.terms == CONTINUED && self.bytes.is_empty()
     }
 
     /// Returns true if the text has begun a value with an expiry of its own, as that of a `SET` does.
@@ -349,19 +354,26 @@ impl<'a> View<'a> {
         self.extras.is_none() && self.len() == 0 && !self.has_pages()
     }
 
+    /// Returns the number of strings that were written concurrently. Blank texts are one, since their pages merge.
+    pub(crate) fn sibling_count(self) -> usize {
+        let all = || self.text.into_iter().flat_map(|texts| texts.inner().values());
+        all().count() - all().filter(|(_, text)| text.is_blank()).skip(1).count()
+    }
+
     /// Returns one of the texts that were set concurrently, without changed pages.
     pub(crate) fn sibling(self, text: &'a StringValue) -> Text<'a> {
         Text::unpaged(Written::new(text, self.large().map(|large| &large.chunks)))
     }
 
-    /// Returns true if the value is a collection with few members, or a small HyperLogLog.
+    /// Returns true if the value is a collection with few members, a small HyperLogLog, or a string with one page.
     #[inline]
     pub(crate) fn is_small_collection(self) -> bool {
         let is_small = |rare: &Rare| {
             let has_others = !(rare.stream.is_empty() && rare.object.is_empty() && rare.members.is_empty());
             !has_others && !rare.registers.is_empty() && rare.registers.is_small()
         };
-        self.more.is_some_and(|more| more.large.is_empty())
+        self.more.is_some()
+            && self.large().is_none_or(|large| large.chunks.is_empty() && large.pages.len() <= 1)
             && self.rare().is_none_or(is_small)
             && self.len() <= MAX_PACKED_MEMBERS
     }
@@ -578,25 +590,32 @@ pub(crate) fn rewrite_text(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongB
 }
 
 /// Writes bytes into a text, which zeros lengthen as far as needed. The expiry stays.
-pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
+pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granularity: Granularity) {
     let old = view(entry);
     let text = old.text().unwrap_or_default();
-    if text.len_with(patches) <= MAX_WHOLE_BYTES {
+    if granularity == Granularity::Bytes && text.len_with(patches) <= MAX_WHOLE_BYTES {
         return rewrite(entry, text.patched(patches));
     }
-    let (pages, expires_at) = (text.patched_pages(patches), old.expires_at());
+    let (pages, expires_at) = (text.patched_pages(patches, granularity), old.expires_at());
     if old.written().is_none() || old.has_increments() || old.has_registers() {
         // Pages apply to a text that was set, and not to one that is computed.
         rewrite(entry, text.into_bytes().into_owned());
     } else if expires_at != NEVER {
         repeat_expiry(entry, expires_at);
     }
-    if let Some(base) = entry.text.get().and_then(base_of) {
-        entry.more.edit(|more| {
-            more.large
-                .edit(|large| pages.for_each(|(index, page)| large.pages.entry((base, index)).set(page)))
+    let bases = entry.text.get().map(bases_of).unwrap_or_default();
+    let Some((base, others)) = bases.split_last() else { return };
+    entry.more.edit(|more| {
+        more.large.edit(|large| {
+            for (index, page) in pages {
+                // Bits that were set stay under their own text, since a concurrent `DEL` may have seen only this one.
+                if page.is_origin() {
+                    others.iter().for_each(|other| _ = large.pages.remove(&(*other, index)));
+                }
+                large.pages.entry((*base, index)).set(page);
+            }
         });
-    }
+    });
 }
 
 /// Raises some [`registers`] of the text. They are in order.

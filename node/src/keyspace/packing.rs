@@ -77,8 +77,10 @@ impl Pack for Entry {
         };
         // Concurrent values that readers do not see count too.
         let texts = self.text.get().into_iter().flat_map(|texts| texts.inner().values());
+        let pages = view.pages().into_iter().flatten().flat_map(|(_, page)| page.inner().values());
         let sizes = [
             texts.map(|(_, text)| text.bytes.len()).sum::<usize>() + added(view.added()),
+            pages.map(|(_, page)| page.size()).sum(),
             view.registers().map_or(0, |registers| registers.size()),
             view.set().into_iter().flat_map(|set| set.iter()).map(|member| member.len()).sum(),
             view.list().into_iter().flatten().map(|(position, item)| position.size() + item.size()).sum(),

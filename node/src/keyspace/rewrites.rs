@@ -80,6 +80,7 @@ mod tests {
     use rejoin::{Codec, Version};
 
     use super::*;
+    use crate::keyspace::entry::pages::Granularity;
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::sharding::Sharding;
 
@@ -100,7 +101,7 @@ mod tests {
     fn set_bits(keys: &mut Keyspace, len: usize, count: usize) {
         let mut random = fastrand::Rng::with_seed(1);
         for key in [b"a", b"b", b"c"].into_iter().cycle().take(count) {
-            keys.patch_string(key, &[(random.usize(..len), &[random.u8(..)])], "setbit");
+            keys.patch_string(key, &[(random.usize(..len), &[random.u8(..)])], Granularity::Bytes, "setbit");
         }
     }
 

@@ -39,8 +39,14 @@ const ROWS: &[Row] = &[
     // Strings: the later write wins.
     ("SET k a", [("SET k b", "OK"), ("SET k c", "OK")], ("GET k", "c")),
     ("SET k a", [("APPEND k b", "2"), ("APPEND k c", "2")], ("GET k", "ac")),
-    ("", [("SETBIT k 0 1", "0"), ("SETBIT k 1 1", "0")], ("BITCOUNT k", "1")),
     ("SET k a", [("SET k b", "OK"), ("DEL k", "1")], ("GET k", "b")),
+    // Bits that are set all stay.
+    ("", [("SETBIT k 0 1", "0"), ("SETBIT k 1 1", "0")], ("BITCOUNT k", "2")),
+    ("", [("SETBIT k 0 1", "0"), ("BITFIELD k SET u1 900000 1", "0")], ("BITCOUNT k", "2")),
+    ("SETBIT k 0 1", [("SETBIT k 1 1", "0"), ("SETBIT k 0 0", "1")], ("BITCOUNT k", "0")),
+    ("SETBIT k 0 1", [("SETBIT k 0 0", "1"), ("SETBIT k 1 1", "0")], ("BITCOUNT k", "0")),
+    ("", [("BITFIELD k SET u8 0 1", "0"), ("BITFIELD k SET u8 0 2", "0")], ("BITFIELD k GET u8 0", "2")),
+    ("SETBIT k 0 1", [("DEL k", "1"), ("SETBIT k 1 1", "0")], ("EXISTS k", "0")),
     // Numbers add up.
     ("", [("INCR k", "1"), ("INCR k", "1")], ("GET k", "2")),
     ("SET k 10", [("SET k 100", "OK"), ("INCRBY k 5", "15")], ("GET k", "105")),

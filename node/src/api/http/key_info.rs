@@ -81,6 +81,8 @@ impl Sibling {
         // This is the order in which `LwwRegister` decides, so the first text is the one that clients
         // read.
         writes.sort_by_key(|(time, id, _)| std::cmp::Reverse((*time, *id)));
+        let mut has_blank = false;
+        writes.retain(|(.., text)| !(text.is_blank() && std::mem::replace(&mut has_blank, true)));
         let one = |(time, id, text): (Ticks, rejoin::ReplicaId, &StringValue)| {
             let value =
                 shown(view.sibling(text), max_bytes).map(|bytes| json_of_text(&bytes, text.is_json()));

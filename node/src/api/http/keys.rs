@@ -281,7 +281,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
         db.keys.count_read(&key, db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
-        let texts = entry.text.get().map_or(0, |texts| texts.inner().len());
+        let texts = entry.view().sibling_count();
         Ok(value.map(|value| (value, tag(&db.keys.short_token(&key)), texts, lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;

@@ -106,6 +106,7 @@ mod tests {
     use rejoin::kernel::Newtype;
 
     use super::*;
+    use crate::keyspace::entry::pages::Granularity;
     use crate::keyspace::entry::{Keys, NEVER, View, delete, patch, rewrite, set};
 
     const LEN: usize = 3 * CHUNK_BYTES + 5;
@@ -148,7 +149,7 @@ mod tests {
                 assert!(*text.get(range.clone()) == expected[range.clone()], "{range:?}");
             }
             assert!(text.pieces().collect::<Vec<_>>().concat() == expected);
-            write(&mut keys, 3, |entry| patch(entry, &[(at, b"four")]));
+            write(&mut keys, 3, |entry| patch(entry, &[(at, b"four")], Granularity::Bytes));
             expected.splice(at..expected.len().min(at + 4), *b"four");
         }
         assert_eq!(view(&keys).expires_at(), 9_000);
@@ -160,7 +161,9 @@ mod tests {
             let [mut oslo, mut lima] = [(); 2].map(|()| Replica::<Keys>::new());
             write(&mut oslo, 1, |entry| set(entry, StringValue::new(vec![b'a'; len], NEVER)));
             write(&mut lima, 1, |entry| set(entry, StringValue::new(vec![b'b'; len], NEVER)));
-            write(if patches_first { &mut oslo } else { &mut lima }, 2, |entry| patch(entry, &[(0, b"!")]));
+            write(if patches_first { &mut oslo } else { &mut lima }, 2, |entry| {
+                patch(entry, &[(0, b"!")], Granularity::Bytes)
+            });
             oslo.join_ref(lima.state());
             let text = view(&oslo).read().unwrap();
             assert_eq!(text[1], text[len - 1]);

@@ -1,5 +1,5 @@
-//! Changes within a large string. `SETBIT`, `SETRANGE` and `APPEND` write the pages that they touch, and
-//! leave the text that was set.
+//! Changes within a large string or a bitmap. `SETBIT`, `SETRANGE` and `APPEND` write the pages that they touch, and
+//! leave the text that was set. A string that they create has a *blank* text.
 //!
 //! ```text
 //! pages         [ 1 ]           [ 4 ]           [7]
@@ -9,17 +9,21 @@
 //! | one node | another node, concurrently | both read |
 //! |---|---|---|
 //! | writes a page | writes another page | both pages |
-//! | writes a page | writes the same page | the later one, by clock |
+//! | sets bits in a page | sets bits in the same page | the bits of both |
+//! | changes a page otherwise | sets bits in the same page | the first one |
+//! | changes a page otherwise | does the same | the later one, by clock |
+//! | creates the string by writing pages | does the same | the pages of both, by the same rules |
 //! | appends `a` | appends `b` | one of them as a whole: that which ends in a further page, or else the later one |
 //! | writes a page | sets or deletes the key | what the other node has left: a page applies only to the text that its writer has seen |
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use rejoin::causality::Ticks;
 use rejoin::kernel::{DotMap, Newtype};
 use rejoin::{LwwRegister, element};
+use smallvec::SmallVec;
 
 use super::chunks::{CHUNK_BYTES, Written};
 use super::{Blob, LargeText, StringValue, winner};
@@ -44,6 +48,39 @@ element! {
         /// concurrent pages, readers choose the one that the next page follows, so appends never mix.
         append: u32,
         follows: u32,
+        /// The random name of the last write that did more than to set bits; or 0. Concurrent pages with
+        /// one origin differ only in the bits that their writers have set, so readers see their union.
+        origin: u32,
+        /// The time of that write, unless it has written this page itself. The later origin wins. By their own
+        /// times, two nodes that keep setting bits would never agree on one.
+        origin_at: Option<Ticks>,
+    }
+}
+
+/// A page as one node has written it, with its index and its time.
+type PageVersion<'a> = (u16, &'a (Ticks, Page));
+
+/// The smallest parts of a string that have a meaning for the writer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Granularity {
+    Bytes,
+    /// Single bits, which merge with those of other nodes. Even a short string gets pages for that.
+    Bits,
+}
+
+impl Page {
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Returns true if the write of this page has done more than to set bits.
+    pub(super) fn is_origin(&self) -> bool {
+        self.origin != 0 && self.origin_at.is_none()
+    }
+
+    /// Returns the time of the origin, for a page that was written at `time`.
+    fn origin_time(&self, time: Ticks) -> Option<Ticks> {
+        if self.is_origin() { Some(time) } else { self.origin_at }
     }
 }
 
@@ -55,9 +92,36 @@ pub(crate) fn rewritten_bytes(len: usize, patches: usize) -> usize {
     len.min(MAX_WHOLE_BYTES + patches * 2 * PAGE_BYTES)
 }
 
-pub(super) fn base_of(text: &LwwRegister<StringValue>) -> Option<Base> {
-    let (time, text) = winner(text)?;
-    Some((*time, text.bytes.fingerprint()))
+/// Returns the texts whose pages readers see, in order. There are several if nodes have created the string concurrently.
+pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<[Base; 1]> {
+    let base = |(time, text): &(Ticks, StringValue)| (*time, text.bytes.fingerprint());
+    let mut bases = SmallVec::new();
+    match winner(texts) {
+        Some((_, text)) if text.is_blank() => {
+            bases.extend(texts.inner().values().filter(|(_, text)| text.is_blank()).map(base));
+            bases.sort_unstable();
+            bases.dedup();
+        }
+        winner => bases.extend(winner.map(base)),
+    }
+    bases
+}
+
+/// Merges the concurrent versions of a page, and returns it with its time. `followed` is the append that the next
+/// page continues.
+fn merge<'a>(versions: &[PageVersion<'a>], followed: Option<u32>) -> Option<(Ticks, Cow<'a, Page>)> {
+    let all = || versions.iter().map(|(_, version)| *version);
+    let (time, winner) = all()
+        .max_by_key(|(time, page)| (followed == Some(page.append), page.origin_time(*time), page.origin))?;
+    if versions.len() == 1 {
+        return Some((*time, Cow::Borrowed(winner)));
+    }
+    let mut bytes = Vec::new();
+    for (_, page) in all().filter(|(_, page)| page.origin == winner.origin) {
+        bytes.resize(bytes.len().max(page.bytes.len().min(PAGE_BYTES)), 0);
+        bytes.iter_mut().zip(page.bytes.iter()).for_each(|(byte, other)| *byte |= other);
+    }
+    Some((*time, Cow::Owned(Page { bytes: bytes.into(), ..*winner })))
 }
 
 /// A string as readers see it. Its length and its parts can be read without a copy of all of it.
@@ -65,7 +129,7 @@ pub(super) fn base_of(text: &LwwRegister<StringValue>) -> Option<Base> {
 pub(crate) struct Text<'a> {
     written: Written<'a>,
     /// `None` unless there is a page for this text.
-    pages: Option<(&'a Pages, Base)>,
+    pages: Option<(&'a Pages, SmallVec<[Base; 1]>)>,
     len: usize,
 }
 
@@ -83,11 +147,18 @@ impl<'a> Text<'a> {
         text: &'a LwwRegister<StringValue>,
         LargeText { chunks, pages }: &'a LargeText,
     ) -> Option<Self> {
-        let base = base_of(Some(text).filter(|_| !pages.is_empty())?)?;
+        let bases = bases_of(Some(text).filter(|_| !pages.is_empty())?);
+        let mut last = SmallVec::<[PageVersion<'_>; 2]>::new();
+        for base in &bases {
+            if let Some(((_, index), register)) = pages.range((*base, 0)..=(*base, u16::MAX)).next_back() {
+                last.extend(register.inner().values().map(|version| (*index, version)));
+            }
+        }
+        let index = last.iter().map(|(index, _)| *index).max()?;
+        last.retain(|(other, _)| *other == index);
+        let end = usize::from(index) * PAGE_BYTES + merge(&last, None)?.1.bytes.len().min(PAGE_BYTES);
         let written = Written::new(&winner(text)?.1, Some(chunks));
-        let ((_, index), last) = pages.range((base, 0)..=(base, u16::MAX)).next_back()?;
-        let end = usize::from(*index) * PAGE_BYTES + last.get()?.bytes.len().min(PAGE_BYTES);
-        Some(Text { len: written.len().max(end), written, pages: Some((pages, base)) })
+        Some(Text { len: written.len().max(end), written, pages: Some((pages, bases)) })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -103,9 +174,9 @@ impl<'a> Text<'a> {
         }
         let mut found = set.into_owned();
         found.resize(end - start, 0);
-        for (index, page) in self.pages(start / PAGE_BYTES, (end - 1) / PAGE_BYTES) {
+        self.for_each_page(start / PAGE_BYTES, (end - 1) / PAGE_BYTES, |index, _, page| {
             overlay(&mut found, start, (index * PAGE_BYTES, &page.bytes[..page.bytes.len().min(PAGE_BYTES)]));
-        }
+        });
         found.into()
     }
 
@@ -121,27 +192,38 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// Returns the pages from `last` down to `first`, with their indices.
-    fn pages(&self, first: usize, last: usize) -> impl Iterator<Item = (usize, &'a Page)> {
-        self.pages.into_iter().flat_map(move |(pages, base)| {
-            // The choice among concurrent appends depends on the next page, and so on.
-            let is_contested = |index: u16| {
-                let mut appends =
-                    pages.get(&(base, index)).into_iter().flat_map(|page| page.inner().values());
-                appends.next().is_some_and(|(_, one)| appends.any(|(_, other)| other.append != one.append))
-            };
-            let end = (last as u16..u16::MAX).find(|index| !is_contested(*index)).unwrap_or(u16::MAX);
-            let mut next = None;
-            let all = pages.range((base, first as u16)..=(base, end)).rev();
-            let chosen = all.filter_map(move |((_, index), register)| {
-                let index = usize::from(*index);
-                let rank = |(time, page): &&(Ticks, Page)| (next == Some((index + 1, page.append)), *time);
-                let (_, page) = register.inner().values().max_by_key(rank)?;
-                next = Some((index, page.follows));
-                Some((index, page))
-            });
-            chosen.filter(move |(index, _)| *index <= last)
-        })
+    /// Returns all versions of some pages, in the order of their indices.
+    fn versions(&self, indices: RangeInclusive<u16>) -> SmallVec<[PageVersion<'a>; 2]> {
+        let mut all = SmallVec::<[PageVersion<'a>; 2]>::new();
+        let Some((pages, bases)) = &self.pages else { return all };
+        for base in bases {
+            for ((_, index), register) in pages.range((*base, *indices.start())..=(*base, *indices.end())) {
+                all.extend(register.inner().values().map(|version| (*index, version)));
+            }
+        }
+        all.sort_by_key(|(index, _)| *index);
+        all
+    }
+
+    /// Visits the pages from `last` down to `first`, with their indices and times.
+    fn for_each_page(&self, first: usize, last: usize, mut visit: impl FnMut(usize, Ticks, &Page)) {
+        // The choice among concurrent appends depends on the next page, and so on.
+        let is_contested = |index: u16| {
+            let versions = self.versions(index..=index);
+            versions.windows(2).any(|pair| pair[0].1.1.append != pair[1].1.1.append)
+        };
+        let end = (last as u16..u16::MAX).find(|index| !is_contested(*index)).unwrap_or(u16::MAX);
+        let mut next = None;
+        for versions in self.versions(first as u16..=end).chunk_by(|a, b| a.0 == b.0).rev() {
+            let index = usize::from(versions[0].0);
+            let followed = next.and_then(|(at, follows)| (at == index + 1).then_some(follows));
+            let Some((time, page)) = merge(versions, followed) else { continue };
+            // Otherwise a new page would change the choice for the one before it.
+            next = (page.follows != 0).then_some((index, page.follows));
+            if index <= last {
+                visit(index, time, &page);
+            }
+        }
     }
 
     /// Returns the length after some patches.
@@ -160,31 +242,43 @@ impl<'a> Text<'a> {
     }
 
     /// Returns the pages that some patches change.
-    pub(super) fn patched_pages(&self, patches: &[Patch<'_>]) -> impl Iterator<Item = (u16, Page)> + use<> {
+    pub(super) fn patched_pages(
+        &self,
+        patches: &[Patch<'_>],
+        granularity: Granularity,
+    ) -> impl Iterator<Item = (u16, Page)> + use<> {
         let (len, mut changed) = (self.len_with(patches), BTreeMap::new());
         for &(at, bytes) in patches.iter().filter(|(_, bytes)| !bytes.is_empty()) {
-            let append = (at == self.len).then(|| fastrand::u32(1..));
+            let append = (granularity == Granularity::Bytes && at == self.len).then(|| fastrand::u32(1..));
             // An append writes the last page even if that is full, since another append may replace it.
             let first = at.saturating_sub(append.is_some().into()) / PAGE_BYTES;
             for index in first..=(at + bytes.len() - 1) / PAGE_BYTES {
                 let start = index * PAGE_BYTES;
-                let (page, own, follows) = changed.entry(index as u16).or_insert_with(|| {
-                    let mut page = Vec::with_capacity(PAGE_BYTES.min(len - start));
-                    page.extend_from_slice(&self.get(start..start + PAGE_BYTES));
-                    page.resize(PAGE_BYTES.min(len - start), 0);
-                    let old = self.pages(index, index).next();
-                    let (append, follows) = old.map_or((0, 0), |(_, old)| (old.append, old.follows));
-                    (page, append, follows)
-                });
-                overlay(page, start, (at, bytes));
+                let (new, page) = changed.entry(index as u16).or_insert_with(|| self.draft(index, len));
+                let mut pairs =
+                    new.iter().skip(at.saturating_sub(start)).zip(&bytes[start.saturating_sub(at)..]);
+                if granularity == Granularity::Bytes || pairs.any(|(old, new)| old & !new != 0) {
+                    (page.origin, page.origin_at) = (fastrand::u32(1..), None);
+                }
+                overlay(new, start, (at, bytes));
                 if let Some(append) = append {
-                    (*own, *follows) = (append, if index > first { append } else { *follows });
+                    (page.append, page.follows) = (append, if index > first { append } else { page.follows });
                 }
             }
         }
-        let page =
-            |(index, (bytes, append, follows))| (index, Page { bytes: Blob::from(bytes), append, follows });
-        changed.into_iter().map(page)
+        changed.into_iter().map(|(index, (bytes, page))| (index, Page { bytes: bytes.into(), ..page }))
+    }
+
+    /// Returns the bytes of a page once the string has a length, and the page without them.
+    fn draft(&self, index: usize, len: usize) -> (Vec<u8>, Page) {
+        let start = index * PAGE_BYTES;
+        let mut bytes = self.get(start..start + PAGE_BYTES).into_owned();
+        bytes.resize(PAGE_BYTES.min(len - start), 0);
+        let mut page = Page { bytes: Blob::EMPTY, append: 0, follows: 0, origin: 0, origin_at: None };
+        self.for_each_page(index, index, |_, time, old| {
+            page = Page { bytes: Blob::EMPTY, origin_at: old.origin_time(time), ..*old };
+        });
+        (bytes, page)
     }
 }
 
@@ -193,5 +287,137 @@ fn overlay(into: &mut [u8], start: usize, (at, bytes): Patch<'_>) {
     let (from, to) = (start.max(at), (start + into.len()).min(at + bytes.len()));
     if from < to {
         into[from - start..to - start].copy_from_slice(&bytes[from - at..to - at]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rejoin::Replica;
+
+    use super::*;
+    use crate::keyspace::entry::{Entry, NEVER, delete, patch, set};
+
+    fn read(node: &Replica<Entry>) -> Vec<u8> {
+        node.view().read().unwrap_or_default().into_owned()
+    }
+
+    fn set_bit(node: &mut Replica<Entry>, now: u64, bit: usize, is_one: bool) {
+        let (old, mask) = (read(node).get(bit / 8).copied().unwrap_or(0), 0x80 >> (bit % 8));
+        let new = if is_one { old | mask } else { old & !mask };
+        node.edit_at(now, |entry| patch(entry, &[(bit / 8, &[new])], Granularity::Bits));
+    }
+
+    fn bitmap(bits: &BTreeSet<usize>) -> Vec<u8> {
+        let mut bytes = vec![0; bits.last().map_or(0, |last| last / 8 + 1)];
+        bits.iter().for_each(|bit| bytes[bit / 8] |= 0x80 >> (bit % 8));
+        bytes
+    }
+
+    /// The oracle is a set that only grows.
+    #[test]
+    fn no_bit_that_was_set_is_lost() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let (mut first, mut bits) = (Replica::<Entry>::new(), BTreeSet::new());
+            if random.bool() {
+                bits.insert(100);
+                first.edit_at(1, |entry| set(entry, StringValue::new(bitmap(&bits), NEVER)));
+            }
+            let mut nodes = [(); 3].map(|()| (first.fork(), bits.clone()));
+            for step in 0..40 {
+                let at = random.usize(..3);
+                let [(node, bits), other] =
+                    nodes.get_disjoint_mut([at, (at + random.usize(1..3)) % 3]).unwrap();
+                if random.u8(..3) == 0 {
+                    node.join_ref(other.0.state());
+                    bits.extend(&other.1);
+                } else {
+                    let bit = random.usize(..[30, 9_000, 50_000][step % 3]);
+                    set_bit(node, random.u64(2..5), bit, true);
+                    bits.insert(bit);
+                }
+                assert!(read(node) == bitmap(bits), "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_write_changes_only_its_own_bytes_of_any_merged_string() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut nodes = [(); 3].map(|()| Replica::<Entry>::new());
+            for now in 1..40 {
+                let at = random.usize(..3);
+                let [node, other] = nodes.get_disjoint_mut([at, (at + random.usize(1..3)) % 3]).unwrap();
+                let mut expected = read(node);
+                let (at, len, granularity) = match random.u8(..20) {
+                    0..6 => (random.usize(..6) * 1_000, 1, Granularity::Bits),
+                    6..9 => (random.usize(..6_000), random.usize(1..2_000), Granularity::Bytes),
+                    9..11 => (expected.len(), random.usize(1..5_000), Granularity::Bytes),
+                    11 => {
+                        node.edit_at(now, delete);
+                        continue;
+                    }
+                    _ => {
+                        node.join_ref(other.state());
+                        other.join_ref(node.state());
+                        assert!(read(node) == read(other), "seed {seed}");
+                        continue;
+                    }
+                };
+                let bytes = vec![random.u8(..); len];
+                node.edit_at(now, |entry| patch(entry, &[(at, &bytes)], granularity));
+                expected.resize(expected.len().max(at + len), 0);
+                expected[at..at + len].copy_from_slice(&bytes);
+                assert!(read(node) == expected, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn bits_merge_again_once_their_writers_have_seen_a_cleared_one() {
+        let mut oslo = Replica::<Entry>::new();
+        set_bit(&mut oslo, 1, 0, true);
+        let mut lima = oslo.fork();
+        set_bit(&mut oslo, 2, 0, false);
+        set_bit(&mut lima, 3, 1, true);
+        // Each node writes again before the last write of the other one arrives.
+        for bit in [2, 4, 6] {
+            let (from_oslo, from_lima) = (oslo.state().clone(), lima.state().clone());
+            set_bit(&mut oslo, 2 + bit as u64, bit, true);
+            oslo.join_ref(&from_lima);
+            lima.join_ref(&from_oslo);
+            set_bit(&mut lima, 3 + bit as u64, bit + 1, true);
+        }
+        oslo.join_ref(lima.state());
+        assert_eq!(read(&oslo), [0b0011_1111]);
+    }
+
+    #[test]
+    fn a_deletion_spares_the_bits_of_a_creation_that_it_has_not_seen() {
+        for times in [[1, 2], [2, 1]] {
+            let [mut oslo, mut lima] = [(); 2].map(|()| Replica::<Entry>::new());
+            set_bit(&mut oslo, times[0], 0, true);
+            set_bit(&mut lima, times[1], 1, true);
+            oslo.join_ref(lima.state());
+            set_bit(&mut oslo, 3, 2, true);
+            lima.edit_at(3, delete);
+            oslo.join_ref(lima.state());
+            assert!(read(&oslo)[0] >= 0x80);
+        }
+    }
+
+    #[test]
+    fn the_bits_of_a_deleted_string_do_not_return_in_a_new_one() {
+        let mut oslo = Replica::<Entry>::new();
+        set_bit(&mut oslo, 1, 0, true);
+        let mut lima = oslo.fork();
+        oslo.edit_at(2, delete);
+        set_bit(&mut oslo, 3, 7, true);
+        set_bit(&mut lima, 4, 1, true);
+        oslo.join_ref(lima.state());
+        assert_eq!(read(&oslo), [1]);
     }
 }

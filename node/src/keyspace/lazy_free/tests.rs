@@ -1,5 +1,6 @@
 use super::*;
 use crate::config::Policy;
+use crate::keyspace::entry::pages::Granularity;
 use crate::keyspace::entry::{NEVER, StringValue, expire};
 use crate::keyspace::expiry::Permit;
 use crate::keyspace::members::NodeId;
@@ -402,7 +403,7 @@ fn a_flush_passes_the_keys_of_a_join_in_several_steps_and_counts_them() {
 /// Writes the first byte of some pages.
 fn write_pages(keys: &mut Keyspace, key: &[u8], pages: usize) {
     let patches: Vec<_> = (0..pages).map(|page| (page << 10, &b"x"[..])).collect();
-    keys.patch_string(key, &patches, "setbit");
+    keys.patch_string(key, &patches, Granularity::Bytes, "setbit");
 }
 
 /// Runs iterations until no key is left. Returns the most facts that one of them has removed.
@@ -521,7 +522,7 @@ fn a_string_replaces_the_pages_of_another_in_parts() {
 
         // The page that another node writes into the new string stays.
         merge(&mut there, &here);
-        there.patch_string(KEY, &[(5_000, b"x")], "setrange");
+        there.patch_string(KEY, &[(5_000, b"x")], Granularity::Bytes, "setrange");
         merge(&mut here, &there);
         let expected = [&b"new"[..], &[0; 4_997], b"x"].concat();
         let mut left = vec![here.members_of(KEY)];

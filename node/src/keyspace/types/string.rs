@@ -5,13 +5,13 @@
 //! | sets `a` | sets `b` | the later one, by clock |
 //! | sets `a` | deletes the key | `a` |
 //!
-//! Changes within a large string merge by [pages](crate::keyspace::entry::pages).
+//! Changes within a large string or a bitmap merge by [pages](crate::keyspace::entry::pages).
 
 use rejoin::{Codec, Dot, ReplicaId, Version};
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::pages::{Patch, Text};
+use crate::keyspace::entry::pages::{Granularity, Patch, Text};
 use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite_text, set, set_text};
 
 /// The number of intervals by which a token may be longer than the version of its shard.
@@ -83,7 +83,15 @@ impl Keyspace {
     }
 
     /// Writes bytes into a string, or into a new one. The caller has checked its type and its new length.
-    pub(crate) fn patch_string(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) {
+    pub(crate) fn patch_string(
+        &mut self,
+        key: &[u8],
+        patches: &[Patch<'_>],
+        granularity: Granularity,
+        event: &'static str,
+    ) {
+        // Without concurrent writes, a short bitmap needs no page.
+        let granularity = if self.is_alone || self.is_sequential { Granularity::Bytes } else { granularity };
         // Equal bits are written too, since they must win over a concurrent write. Redis announces only a change.
         let has_bytes = |old: Text<'_>| patches.iter().all(|(at, new)| old.get(*at..at + new.len()) == *new);
         let watch = self.changes.take_watch(key);
@@ -91,7 +99,7 @@ impl Keyspace {
             && event == "setbit"
             && self.string(key).ok().flatten().is_some_and(has_bytes);
         self.begin_rewrite(key);
-        self.write(key, |entry| patch(entry, patches));
+        self.write(key, |entry| patch(entry, patches, granularity));
         if let Some(watch) = watch {
             self.changes.resume(key, watch, !is_silent);
         }

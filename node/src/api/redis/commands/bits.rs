@@ -8,7 +8,7 @@ use super::{
     Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, is_backwards, positive, read, string_range, whole,
     write,
 };
-use crate::keyspace::entry::pages::{Patch, Text};
+use crate::keyspace::entry::pages::{Granularity, Patch, Text};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("getbit", 3, ONE, get),
@@ -73,7 +73,7 @@ fn set(call: &mut Call<'_>) -> Outcome {
     let mut byte = [byte(&call.db.keys.string(key)?.unwrap_or_default(), at / 8)];
     let was_one = bit(&byte, at % 8);
     put(&mut byte, at % 8, is_one);
-    call.patch(key, &[(at / 8, &byte)], "setbit")?;
+    call.patch(key, &[(at / 8, &byte)], Granularity::Bits, "setbit")?;
     call.reply.flag(was_one);
     Ok(())
 }
@@ -316,6 +316,12 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
     let writes = acts.iter().filter(|(_, act, _)| !matches!(act, Act::Get));
+    // The union of two numbers would be a third one, which no client has written.
+    let granularity = if writes.clone().all(|(field, ..)| field.bits == 1) {
+        Granularity::Bits
+    } else {
+        Granularity::Bytes
+    };
     // Reads do not lengthen the text, so only writes count.
     let end = writes.map(|(field, ..)| field.at + field.bits).max();
     let text = call.db.keys.string(key)?.unwrap_or_default();
@@ -352,7 +358,7 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
     }
     if !written.is_empty() {
         let patches: Vec<Patch<'_>> = written.iter().map(|(at, byte)| (*at, &byte[..])).collect();
-        call.patch(key, &patches, "setbit")?;
+        call.patch(key, &patches, granularity, "setbit")?;
     }
     Ok(())
 }

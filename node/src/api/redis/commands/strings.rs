@@ -8,7 +8,7 @@ use super::{
 use crate::cluster::catch_up::Effect;
 use crate::db::budget::Lease;
 use crate::error::Error;
-use crate::keyspace::entry::pages::{MAX_STRING_BYTES, Patch, rewritten_bytes};
+use crate::keyspace::entry::pages::{Granularity, MAX_STRING_BYTES, Patch, rewritten_bytes};
 use crate::keyspace::entry::{NEVER, StringValue};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -51,14 +51,20 @@ impl Call<'_> {
     }
 
     /// Writes bytes into a string. Zeros fill the gaps, as in Redis. Returns the new length.
-    pub(super) fn patch(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) -> Outcome<usize> {
+    pub(super) fn patch(
+        &mut self,
+        key: &[u8],
+        patches: &[Patch<'_>],
+        granularity: Granularity,
+        event: &'static str,
+    ) -> Outcome<usize> {
         let len = self.db.keys.string(key)?.unwrap_or_default().len_with(patches);
         if len > MAX_STRING_BYTES {
             return Err(TOO_LONG.into());
         }
         self.db.claim(|_| rewritten_bytes(len, self.args.len()))?;
         self.db.keys.coalesce_if_small(len);
-        self.db.keys.patch_string(key, patches, event);
+        self.db.keys.patch_string(key, patches, granularity, event);
         Ok(len)
     }
 
@@ -240,7 +246,7 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
 
 fn append(call: &mut Call<'_>) -> Outcome {
     let (key, more) = (call.args[1], call.args[2]);
-    let len = call.patch(key, &[(call.string_len(key)?, more)], "append")?;
+    let len = call.patch(key, &[(call.string_len(key)?, more)], Granularity::Bytes, "append")?;
     call.reply.number(len);
     Ok(())
 }
@@ -262,8 +268,11 @@ fn set_range(call: &mut Call<'_>) -> Outcome {
     let (key, part) = (call.args[1], call.args[3]);
     let offset = usize::try_from(whole(call.args[2])?).map_err(|_| "ERR offset is out of range")?;
     // Redis does not create or lengthen a text for an empty part.
-    let len =
-        if part.is_empty() { call.string_len(key) } else { call.patch(key, &[(offset, part)], "setrange") }?;
+    let len = if part.is_empty() {
+        call.string_len(key)
+    } else {
+        call.patch(key, &[(offset, part)], Granularity::Bytes, "setrange")
+    }?;
     call.reply.number(len);
     Ok(())
 }

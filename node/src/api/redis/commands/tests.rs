@@ -269,7 +269,9 @@ fn a_large_string_reads_as_a_vector_of_bytes() {
 fn concurrent_writes_of_a_large_string_merge_by_pages() {
     let rows = [
         (["SETBIT k 0 1", "SETBIT k 9000 1"], "BITCOUNT k 0 2000", "2"),
-        (["SETBIT k 0 1", "SETBIT k 1 1"], "BITPOS k 1", "1"),
+        (["SETBIT k 0 1", "SETBIT k 1 1"], "BITCOUNT k 0 0", "2"),
+        (["SETRANGE k 0 a", "SETRANGE k 1 b"], "BITPOS k 1", "9"),
+        (["SETRANGE k 0 a", "SETRANGE k 2000 b"], "BITCOUNT k 0 2000", "6"),
         (["APPEND k aaa", "APPEND k b"], "GETRANGE k 5000 -1", "xb"),
         (["SET k a", "APPEND k b"], "GET k", "a"),
         (["APPEND k a", "SET k b"], "GET k", "b"),
