@@ -510,6 +510,17 @@ fn the_metadata_and_the_checksum_that_a_put_asks_for_are_returned() {
 }
 
 #[test]
+fn the_values_of_a_repeated_metadata_header_are_joined() {
+    let place = Data::new("objects-repeated");
+    let host = alone(&place);
+    let head = host.s3().sign("PUT /shop/a", &[("x-amz-meta-tag", "red,blue")], 0);
+    let send = |values: &str| host.s3().send(&head.replace("red,blue", values), b"").unwrap().status;
+    assert_eq!(send("red,blue\r\nx-amz-meta-tag: unsigned"), 403);
+    assert_eq!(send("red\r\nx-amz-meta-tag: blue"), 200);
+    assert!(host.ok("GET /shop/a", b"").head.contains("x-amz-meta-tag: red,blue\r\n"));
+}
+
+#[test]
 fn an_upload_with_a_damaged_part_replaces_nothing() {
     let place = Data::new("objects-part");
     let (host, bytes) = (alone(&place), content(1, 100_000));

@@ -106,6 +106,7 @@ pub(super) fn admit(head: &mut Parts) -> S3Result {
     let parameters = parameters(&head.uri);
     check_browser(&head.method, &head.headers)?;
     check_signed(&head.headers, &parameters)?;
+    join_metadata(&mut head.headers);
     move_to_headers(&parameters, &mut head.headers)?;
     if head.uri.path().contains("%00") {
         return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
@@ -165,6 +166,17 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
         }
     }
     Ok(())
+}
+
+/// Joins the values of a repeated metadata header with commas, as Amazon does. They are signed in that form.
+fn join_metadata(headers: &mut HeaderMap) {
+    let names = headers.keys().filter(|name| name.as_str().starts_with("x-amz-meta-"));
+    for name in names.cloned().collect::<Vec<_>>() {
+        let values: Vec<&[u8]> = headers.get_all(&name).iter().map(HeaderValue::as_bytes).collect();
+        if let Ok(joined) = HeaderValue::from_bytes(&values.join(&b',')) {
+            headers.insert(name, joined);
+        }
+    }
 }
 
 /// Turns parameters of a presigned URL into the headers that they stand for. The signature covers
