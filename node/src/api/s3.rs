@@ -7,6 +7,7 @@
 //! checksum      the checksums of contents and of multipart uploads
 //! headers       the headers that are stored with an object, and conditions
 //! header_case   the spelling of their names
+//! keep_alive    early answers to slow requests
 //! body          receiving and copying contents
 //! buckets       the operations on buckets
 //! objects       those on objects
@@ -20,6 +21,7 @@ mod checksum;
 mod guard;
 mod header_case;
 mod headers;
+mod keep_alive;
 mod limits;
 mod lists;
 mod objects;
@@ -33,7 +35,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, HOST};
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use s3s::auth::SimpleAuth;
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -42,6 +44,7 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3, S3Request, S3Result, dto, s3_error};
 
 use self::guard::{Access, Budgets};
+use self::keep_alive::KeepAlive;
 use self::limits::{Guests, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
 use crate::config::Serve;
@@ -73,8 +76,13 @@ pub(crate) fn routes(
     let guests = Arc::new(Guests::new(max_connections));
     builder.set_access(Access { budgets: [options.memory; 2].map(Budgets::new), guests: guests.clone() });
     let (service, trusting) = (builder.build(), trusting.build());
-    let answer = async |port, permit, visitor, request| {
-        header_case::apply(answer(port, permit, visitor, request).await)
+    let answer = async |port, permit, visitor, mut request: Request| {
+        let keep_alive = KeepAlive::default();
+        // In HTTP/1.0, a body that is cut off looks complete.
+        if request.version() == Version::HTTP_11 {
+            request.extensions_mut().insert(keep_alive.clone());
+        }
+        header_case::apply(keep_alive.run(answer(port, permit, visitor, request)).await)
     };
     Router::new().fallback(answer).with_state(Port { service, trusting, guests, is_stopping })
 }
