@@ -17,7 +17,7 @@ use crate::db::waits::Wake;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
-use crate::keyspace::entry::decimal::{float, integer};
+use crate::keyspace::entry::decimal::{integer, score};
 use crate::keyspace::sharding::Sharding;
 use crate::ticket::Ticket;
 
@@ -119,7 +119,7 @@ fn expired_target<'a>(keys: &Keyspace, args: &'a [impl AsRef<[u8]>]) -> Option<&
         || is("hincrby") && integer(rest[2].as_ref()).is_some()
         || (is("zadd") || is("zincrby"))
             && are_pairs
-            && rest[1..].iter().step_by(2).all(|score| float(score.as_ref()).is_some());
+            && rest[1..].iter().step_by(2).all(|text| score(text.as_ref()).is_some());
     creates.then_some(key)
 }
 

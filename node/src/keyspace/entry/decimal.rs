@@ -219,6 +219,13 @@ pub(crate) fn float(text: &[u8]) -> Option<f64> {
     (!number.is_nan()).then_some(number)
 }
 
+/// Does the same for a score. As in Redis, it is refused if it would be rounded to infinity or to 0.
+pub(crate) fn score(text: &[u8]) -> Option<f64> {
+    let mut significand = text.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
+    float(text)
+        .filter(|it| it.is_finite() && *it != 0.0 || !significand.any(|byte| matches!(byte, b'1'..=b'9')))
+}
+
 /// Returns the shortest text for a number, as Redis writes it.
 pub(crate) fn text_of(float: f64) -> String {
     let size = float.abs();
@@ -291,6 +298,16 @@ mod tests {
                 let rotated = numbers[first..].iter().chain(&numbers[..first]);
                 assert_eq!(text_of(rotated.copied().collect::<Sum>().rounded()), text_of(sum));
             }
+        }
+    }
+
+    #[test]
+    fn a_score_is_within_the_range_of_floats() {
+        for text in ["0", "-0.0", "0e999", "5e-324", "1.7e308", "inf", "-Infinity"] {
+            assert!(score(text.as_bytes()).is_some(), "{text}");
+        }
+        for text in ["1e999", "-1E999", "0.01e-999", "nan", ""] {
+            assert!(score(text.as_bytes()).is_none(), "{text}");
         }
     }
 

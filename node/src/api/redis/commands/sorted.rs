@@ -18,7 +18,7 @@ use crate::cluster::catch_up::Effect;
 use crate::db::budget::size_of_all;
 use crate::error::Error;
 use crate::keyspace::entry::Field;
-use crate::keyspace::entry::decimal::float;
+use crate::keyspace::entry::decimal;
 use crate::keyspace::random;
 use crate::keyspace::ranks::Row;
 use crate::keyspace::types::zset::Condition;
@@ -127,7 +127,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
     // All scores are read before anything changes, so a wrong one refuses the whole request.
-    let pairs = pairs.chunks(2).map(|pair| Ok((float(pair[0]).ok_or(Error::NotNumber)?, pair[1])));
+    let pairs = pairs.chunks(2).map(|pair| Ok((decimal::score(pair[0]).ok_or(Error::NotNumber)?, pair[1])));
     let pairs: Vec<(f64, &[u8])> = pairs.collect::<Result<_, Error>>()?;
     if adds {
         return add_one(call, pairs[0], options);
@@ -151,7 +151,7 @@ fn add_one(call: &mut Call<'_>, (by, member): (f64, &[u8]), condition: Condition
 }
 
 fn raise(call: &mut Call<'_>) -> Outcome {
-    let more = float(call.args[2]).ok_or(Error::NotNumber)?;
+    let more = decimal::score(call.args[2]).ok_or(Error::NotNumber)?;
     add_one(call, (more, call.args[3]), Condition::default())
 }
 

@@ -11,7 +11,7 @@ use crate::api::redis::commands::sets::{Combined, READ_COST};
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
 use crate::api::redis::lua::STOPPED;
 use crate::error::Error;
-use crate::keyspace::entry::decimal::float;
+use crate::keyspace::entry::decimal::score;
 use crate::keyspace::entry::{Blob, Field, View};
 use crate::keyspace::ranks::Row;
 
@@ -108,7 +108,7 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
             // aggregate.
             b"weights" if how != Combined::Difference => {
                 for weight in &mut weights {
-                    *weight = float(rest.next().ok_or(SYNTAX)?).ok_or("ERR weight value is not a float")?;
+                    *weight = score(rest.next().ok_or(SYNTAX)?).ok_or("ERR weight value is not a float")?;
                 }
             }
             b"aggregate" if how != Combined::Difference => {
