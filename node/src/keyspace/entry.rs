@@ -574,14 +574,19 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
     entry.more.clear();
 }
 
-/// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
-/// that another node sets concurrently.
+/// Replaces a text by one that was made from it, as by `APPEND`. The expiry stays, and so does one
+/// that another node sets concurrently, and a collection that another node has created under the key.
 pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
-    entry.more.clear();
+    if view(entry).has_text_parts() {
+        entry.more.edit(|more| {
+            more.large.clear();
+            more.rare.edit(|rare| Registers::clear(&mut rare.registers));
+        });
+    }
     rewrite_text(entry, bytes);
 }
 
-/// Does the same, but removes none of the [`Collections`].
+/// Does the same, but leaves the parts of the former text.
 pub(crate) fn rewrite_text(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
     let terms = CONTINUED | view(entry).last_set_at() << 2;
     carry_over(entry);
@@ -593,7 +598,9 @@ pub(crate) fn rewrite_text(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongB
 pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granularity: Granularity) {
     let old = view(entry);
     let text = old.text().unwrap_or_default();
-    if granularity == Granularity::Bytes && text.len_with(patches) <= MAX_WHOLE_BYTES {
+    // A new text would drop all bits that other nodes are setting in a bitmap, also those of other pages.
+    if granularity == Granularity::Bytes && text.len_with(patches) <= MAX_WHOLE_BYTES && old.paged().is_none()
+    {
         return rewrite(entry, text.patched(patches));
     }
     let (pages, expires_at) = (text.patched_pages(patches, granularity), old.expires_at());
@@ -608,9 +615,9 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
     entry.more.edit(|more| {
         more.large.edit(|large| {
             for (index, page) in pages {
-                // Bits that were set stay under their own text, since a concurrent `DEL` may have seen only this one.
-                if page.is_origin() {
-                    others.iter().for_each(|other| _ = large.pages.remove(&(*other, index)));
+                // A concurrent `DEL` may have seen only some of the texts, and must leave this write whole.
+                for other in others.iter().filter(|_| page.is_origin()) {
+                    large.pages.entry((*other, index)).set(page.clone());
                 }
                 large.pages.entry((*base, index)).set(page);
             }

@@ -1,5 +1,5 @@
 //! Changes within a large string or a bitmap. `SETBIT`, `SETRANGE` and `APPEND` write the pages that they touch, and
-//! leave the text that was set. A string that they create has a *blank* text.
+//! leave the text that was set. A string that is created by writing pages has a *blank* text.
 //!
 //! ```text
 //! pages         [ 1 ]           [ 4 ]           [7]
@@ -30,7 +30,7 @@ use super::{Blob, LargeText, StringValue, winner};
 
 /// The maximum number of bytes of a string: as many as the indices of pages allow.
 pub(crate) const MAX_STRING_BYTES: usize = PAGE_BYTES << u16::BITS;
-/// The maximum length of a string that each change writes as a whole.
+/// The maximum length of a string without pages that each change writes as a whole.
 pub(super) const MAX_WHOLE_BYTES: usize = 4 * PAGE_BYTES;
 pub(super) const PAGE_BYTES: usize = 1_024;
 
@@ -163,6 +163,11 @@ impl<'a> Text<'a> {
 
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the number of texts under which a write may store each page.
+    pub(crate) fn base_count(&self) -> usize {
+        self.pages.as_ref().map_or(1, |(_, bases)| bases.len())
     }
 
     /// Returns the bytes in a range, as far as there are any.

@@ -58,11 +58,15 @@ impl Call<'_> {
         granularity: Granularity,
         event: &'static str,
     ) -> Outcome<usize> {
-        let len = self.db.keys.string(key)?.unwrap_or_default().len_with(patches);
+        let old = self.db.keys.string(key)?.unwrap_or_default();
+        let (len, copies) = (old.len_with(patches), old.base_count());
+        drop(old);
         if len > MAX_STRING_BYTES {
             return Err(TOO_LONG.into());
         }
-        self.db.claim(|_| rewritten_bytes(len, self.args.len()))?;
+        // One copy of the arguments is claimed already.
+        let own = || patches.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
+        self.db.claim(|_| copies * rewritten_bytes(len, self.args.len()) + (copies - 1) * own())?;
         self.db.keys.coalesce_if_small(len);
         self.db.keys.patch_string(key, patches, granularity, event);
         Ok(len)
@@ -246,7 +250,14 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
 
 fn append(call: &mut Call<'_>) -> Outcome {
     let (key, more) = (call.args[1], call.args[2]);
-    let len = call.patch(key, &[(call.string_len(key)?, more)], Granularity::Bytes, "append")?;
+    let end = call.db.keys.string(key)?.map(|text| text.len());
+    let len = if let Some(end) = end {
+        call.patch(key, &[(end, more)], Granularity::Bytes, "append")?
+    } else {
+        // As pages, it could mix with a string that another node creates concurrently.
+        call.db.keys.rewrite_string(key, more.into(), "append");
+        more.len()
+    };
     call.reply.number(len);
     Ok(())
 }

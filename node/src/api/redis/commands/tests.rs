@@ -7,6 +7,7 @@ mod estimates;
 mod growth;
 mod memory;
 mod streams;
+mod strings;
 mod trims;
 
 use std::collections::BTreeSet;
