@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 use rejoin::codec::{PackedMap, PackedValue};
 use rejoin::kernel::{DotMap, Handle, Newtype};
-use rejoin::{Highest, MvRegister, OrSet, element, record};
+use rejoin::{Edit, Highest, MvRegister, OrSet, element, record};
 use smallvec::SmallVec;
 
 pub(crate) use self::fields::{Body, Fields};
@@ -441,19 +441,24 @@ pub(crate) fn create(stream: &mut Handle<'_, Stream>, name: &Blob, start: Mark) 
 
 /// Lets a group continue after a position.
 pub(crate) fn restart(group: &mut Handle<'_, Group>, start: Mark) {
-    let creation = creation_of(group);
-    group.start.set((creation, start));
+    set_position(&mut group.start, group.creations.values(), start);
     group.cursors.clear();
 }
 
 /// Records the last entry that a group has delivered from a log.
 pub(crate) fn set_cursor(group: &mut Handle<'_, Group>, writer: NodeId, cursor: Mark) {
-    let creation = creation_of(group);
-    group.cursors.entry(writer).set((creation, cursor));
+    set_position(&mut group.cursors.entry(writer), group.creations.values(), cursor);
 }
 
-fn creation_of(group: &Handle<'_, Group>) -> u64 {
-    group.creations.values().max().copied().unwrap_or_default()
+/// Sets a position for each creation of a group, since a concurrent removal may have seen only some.
+fn set_position<'a>(
+    position: &mut Edit<'_, MvRegister<(u64, Mark)>>,
+    creations: impl Iterator<Item = &'a u64>,
+    mark: Mark,
+) {
+    let mut marks = creations.map(|creation| (*creation, mark));
+    marks.next().into_iter().for_each(|first| position.set(first));
+    marks.for_each(|other| position.inner().add(other));
 }
 
 /// Makes an entry pending for a consumer. Other consumers keep it.

@@ -98,6 +98,24 @@ fn concurrent_commands_end_as_documented() {
 }
 
 #[test]
+fn a_group_keeps_its_position_when_one_of_its_creations_is_removed() {
+    let writes = [READ_X, "XGROUP SETID s g 1"].into_iter();
+    // The ids of the creations are random.
+    for write in writes.cycle().take(20) {
+        let [mut one, mut other] = [Node::new(), Node::new()];
+        one.run("XADD s 1 f a");
+        other.receive(&one);
+        one.run(GROUP);
+        other.run(GROUP);
+        one.receive(&other);
+        one.run(write);
+        other.run("XGROUP DESTROY s g");
+        one.receive(&other);
+        assert_eq!(one.ask(READ_Y), "*-1", "{write}");
+    }
+}
+
+#[test]
 fn what_is_left_of_a_deleted_stream_waits_for_a_purge() {
     let [mut one, mut other] = [Node::new(), Node::new()];
     one.run(UNREAD);
