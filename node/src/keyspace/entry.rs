@@ -672,9 +672,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
                 more.sorted.edit(|sorted| Sorted::fill(sorted, from.rows_after(None).collect()));
             }
             for (place, item) in from.list().into_iter().flatten() {
-                item.get()
-                    .into_iter()
-                    .for_each(|item| Item::create(more.list.entry(place.clone()), item.clone()));
+                Item::copy(more.list.entry(place.clone()), item);
             }
             if let Some(from) = from.stream() {
                 edit_stream(more, |to| stream::fill(to, from.contents()));

@@ -112,6 +112,12 @@ const ROWS: &[Row] = &[
     ("HSET k f 1; EXPIRE k 1000", [("DEL k; HSET k g 1", "1"), ("HSET k h 1", "1")], ("TTL k", "-1")),
     ("PFADD k a; EXPIRE k 1000", [("DEL k; PFADD k b", "1"), ("PFADD k c", "1")], ("TTL k", "-1")),
     // One key with two types.
+    // An item and its copy are one item.
+    (
+        "RPUSH k a; COPY k k2",
+        [("LSET k2 0 b", "OK"), ("LSET k 0 c; RENAME k k2", "OK")],
+        ("LRANGE k2 0 -1", "c"),
+    ),
     ("", [("SET k a", "OK"), ("SADD k x", "1")], ("TYPE k", "string")),
 ];
 

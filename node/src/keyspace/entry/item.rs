@@ -52,6 +52,14 @@ impl Item {
         item.inner().write(Written::First(bytes));
     }
 
+    /// Makes a new item equal to another one. It keeps the time, since a copy has the position of its original, and
+    /// may meet a concurrent write there.
+    pub(crate) fn copy(mut item: Edit<'_, Item>, from: &Item) {
+        if let Some((time, bytes)) = from.latest() {
+            item.inner().write(Written::new(time, bytes.clone()));
+        }
+    }
+
     /// Sets the value of any item.
     pub(crate) fn set(mut item: Edit<'_, Item>, bytes: Blob, now: u64) {
         let time = item.latest().map_or(0, |(time, _)| time.max(now));
