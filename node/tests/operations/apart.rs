@@ -106,18 +106,19 @@ const ROWS: &[Row] = &[
     ),
     // Nor does it carry the old expiry into a new value.
     ("SET k a EX 1000", [("SET k b EX 5000", "OK"), ("SET k c KEEPTTL", "OK")], ("EXPIRE k 4000 GT", "0")),
+    ("", [("SET k 1", "OK"), ("INCR k; EXPIRE k 1000", "1")], ("EXPIRE k 9000 NX", "0")),
     ("SET k a", [("SET k b EX 5000", "OK"), ("APPEND k c", "2")], ("EXPIRE k 9000 NX", "0")),
     ("SET k a EX 1000", [("SET k b", "OK"), ("APPEND k c", "2")], ("TTL k", "-1")),
     ("SADD k x; EXPIRE k 1000; SADD k2 y", [("RENAME k2 k", "OK"), ("SREM k z", "0")], ("TTL k", "-1")),
     ("HSET k f 1; EXPIRE k 1000", [("DEL k; HSET k g 1", "1"), ("HSET k h 1", "1")], ("TTL k", "-1")),
     ("PFADD k a; EXPIRE k 1000", [("DEL k; PFADD k b", "1"), ("PFADD k c", "1")], ("TTL k", "-1")),
-    // One key with two types.
     // An item and its copy are one item.
     (
         "RPUSH k a; COPY k k2",
         [("LSET k2 0 b", "OK"), ("LSET k 0 c; RENAME k k2", "OK")],
         ("LRANGE k2 0 -1", "c"),
     ),
+    // One key with two types.
     ("", [("SET k a", "OK"), ("SADD k x", "1")], ("TYPE k", "string")),
 ];
 
