@@ -42,7 +42,9 @@ fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), 
     // matches the host. The browser knows no password for that name, so only nodes without a
     // password need this check.
     let name = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(host, |(name, _)| name);
-    if is_of_page || password.is_none() && !is_this_machine(name) {
+    // Health checks reveal nothing, and those of HAProxy name no host.
+    let is_health_check = path.starts_with("/health/");
+    if is_of_page || password.is_none() && !is_this_machine(name) && !is_health_check {
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "forbidden",
@@ -50,9 +52,8 @@ fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), 
             "use http://localhost with the port of the node",
         ));
     }
-    // Health checks reveal nothing. Nodes authenticate each other with the secret, after the
-    // upgrade.
-    let is_open = path.starts_with("/health/") || path == PATH;
+    // Nodes authenticate each other with the secret, after the upgrade.
+    let is_open = is_health_check || path == PATH;
     if is_open || password.is_none_or(|password| knows(headers, password)) {
         return Ok(());
     }
@@ -105,6 +106,7 @@ mod tests {
         ] {
             assert_eq!(status("/", None, &[(HOST, host)]), status_of, "{host}");
         }
+        assert_eq!(["/health/ready", "/metrics"].map(|path| status(path, None, &[])), [200, 403]);
         let from = |origin| status("/", None, &[(HOST, "localhost:5000"), (ORIGIN, origin)]);
         assert_eq!(["http://localhost:5000", "http://localhost:80", "null"].map(from), [200, 403, 403]);
     }
