@@ -51,10 +51,13 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     let is_intact = own.is_empty() && reports.iter().all(|report| !report.is_damaged);
     if !is_intact {
         line("`rejoin salvage --help` explains what to do.");
+        // The damaged files may have their manifests.
+        if data.join(chunks::DIRECTORY).exists() {
+            line("The chunks of objects were not read. Check again afterwards.");
+        }
     }
-    Ok(ExitCode::from(u8::from(
-        !(check_strong(data) & check_documents(data) && is_intact && check_chunks(data)),
-    )))
+    let are_intact = [check_strong(data), check_documents(data), is_intact && check_chunks(data)];
+    Ok(ExitCode::from(u8::from(are_intact.contains(&false))))
 }
 
 /// Reports on the strong keys, if there are any. Returns false if they are damaged.
