@@ -63,13 +63,16 @@ pub(crate) fn routes(
     max_connections: usize,
     is_stopping: fn() -> bool,
 ) -> Router {
-    let service = Service { handle, objects, level: options.s3_consistency };
+    let scheme = if options.tls_cert.is_some() { "https" } else { "http" };
+    let service = Service { handle, objects, level: options.s3_consistency, scheme };
     let [mut builder, trusting] = [service.clone(), service].map(|service| {
         let (mut builder, mut config) = (S3ServiceBuilder::new(service), S3Config::default());
         config.xml_max_body_size = MAX_BUFFERED_BYTES;
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
-        builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
+        // No bucket can have the name `s3`, so that names the service, as with Amazon.
+        let own = own.chain(["localhost".into()]).flat_map(|name| [format!("s3.{name}"), name]);
+        builder.set_host(Domains(own.collect()));
         builder
     });
     builder.set_auth(SimpleAuth::from_single(key, secret));

@@ -27,6 +27,8 @@ pub(super) struct Service {
     pub(super) handle: Handle,
     pub(super) objects: Objects,
     pub(super) level: Consistency,
+    /// The scheme of the port's URLs.
+    pub(super) scheme: &'static str,
 }
 
 /// The effect of an operation.

@@ -208,7 +208,8 @@ pub(super) async fn complete(
     let Manifest { head, .. } = manifest;
     let mut output = CompleteMultipartUploadOutput {
         location: Some(format!(
-            "http://{}{}",
+            "{}://{}{}",
+            service.scheme,
             headers::text(&request.headers, "host").unwrap_or_default(),
             request.uri.path()
         )),
