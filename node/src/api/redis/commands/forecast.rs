@@ -98,8 +98,11 @@ impl<'a> Forecast<'a> {
         }
         let grown = size.saturating_sub(self.stored(&call.db.keys, target));
         self.grown.entry(target).and_modify(|most| *most = grown.max(*most)).or_insert(grown);
-        let is_patch = matches!(command.growth, Growth::Append | Growth::Padding(_));
-        own.saturating_add(if is_patch { rewritten_bytes(size, args.len()) } else { size })
+        if !matches!(command.growth, Growth::Append | Growth::Padding(_)) {
+            return own.saturating_add(size);
+        }
+        let copies = call.db.keys.peek(target).and_then(|entry| Some(entry.view().text()?.base_count()));
+        own.saturating_add(rewritten_bytes(size, args.len())).saturating_mul(copies.unwrap_or(1))
     }
 
     /// Adds a request that writes nothing but its arguments.
