@@ -70,9 +70,7 @@ pub(crate) fn routes(
         config.xml_max_body_size = MAX_BUFFERED_BYTES;
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
-        // No bucket can have the name `s3`, so that names the service, as with Amazon.
-        let own = own.chain(["localhost".into()]).flat_map(|name| [format!("s3.{name}"), name]);
-        builder.set_host(Domains(own.collect()));
+        builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
         builder
     });
     builder.set_auth(SimpleAuth::from_single(key, secret));
@@ -107,7 +105,8 @@ impl S3Host for Domains {
     fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
         let name = host.split(':').next().unwrap_or_default().to_ascii_lowercase();
         let below = self.0.iter().find_map(|own| name.strip_suffix(own)?.strip_suffix('.'));
-        Ok(match below.filter(|_| !self.0.contains(&name)) {
+        // `s3` is too short for a bucket, and a usual name for an endpoint.
+        Ok(match below.filter(|bucket| *bucket != "s3" && !self.0.contains(&name)) {
             Some(bucket) => VirtualHost::new(host).with_bucket(bucket.to_owned()),
             None => VirtualHost::new(host),
         })

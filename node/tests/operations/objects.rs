@@ -144,12 +144,8 @@ fn a_bucket_may_be_in_the_host_name() {
     let host = alone(&place);
     assert_eq!(host.ask("PUT /shop/a", &[("host", "shop.localhost:9000")], b"virtual").status, 200);
     assert_eq!(host.ok("GET /shop/shop/a", b"").body, b"virtual");
-    for (path, name) in [
-        ("/shop/shop/a", "s3.example.org"),
-        ("/shop/shop/a", "s3.localhost"),
-        ("/shop/a", "shop.s3.localhost"),
-    ] {
-        assert_eq!(host.ask(&format!("GET {path}"), &[("host", name)], b"").body, b"virtual", "{name}");
+    for name in ["s3.example.org", "s3.localhost"] {
+        assert_eq!(host.ask("GET /shop/shop/a", &[("host", name)], b"").body, b"virtual", "{name}");
     }
     for method in ["GET", "HEAD"] {
         let request = host.s3().sign(&format!("{method} /shop/shop/a"), &[("range", "bytes=1-2")], 0);

@@ -51,9 +51,9 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     let is_intact = own.is_empty() && reports.iter().all(|report| !report.is_damaged);
     if !is_intact {
         line("`rejoin salvage --help` explains what to do.");
-        // The damaged files may have their manifests.
+        // The manifests may be in the damaged files.
         if data.join(chunks::DIRECTORY).exists() {
-            line("The chunks of objects were not read. Check again afterwards.");
+            line("The chunks of objects were not read. Check again after the salvage.");
         }
     }
     let are_intact = [check_strong(data), check_documents(data), is_intact && check_chunks(data)];
