@@ -527,6 +527,10 @@ impl Folder {
     /// An error of the disk.
     pub fn remove(&mut self, name: &str) -> Result<(), FolderError> {
         if self.roots.contains_key(name) {
+            // The new log ends a failure. The other replicas must learn before that their records may be lost.
+            if self.has_failed {
+                self.rotate(name)?;
+            }
             // Older logs may have records of it, which an empty snapshot makes void.
             self.begin_log()?;
             self.save_frames(name, &[])?;

@@ -440,6 +440,20 @@ fn a_deleted_replica_stays_deleted() {
 }
 
 #[test]
+fn a_deletion_after_a_failed_sync_hides_no_lost_records() {
+    let mut shop = Shop::new(1, 1 << 20);
+    shop.visits.edit_at(0, |visits| visits.add(1));
+    shop.store().unwrap();
+    shop.visits.edit_at(0, |visits| visits.add(1));
+    shop.folder.append("visits", &mut shop.visits).unwrap();
+    shop.disk.fail_in(0);
+    assert!(shop.folder.sync().is_err());
+    shop.folder.remove("books").unwrap();
+    assert!((0..2).any(|_| shop.folder.store("visits", &mut shop.visits).is_ok()));
+    assert_eq!(start(&shop.disk.crash(|_| 0), 100, 1 << 20).2.get(), 2);
+}
+
+#[test]
 fn renew_ids_gives_new_ids_to_the_replicas_of_a_restored_folder() {
     let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
     (0..20).for_each(|_| shop.write(&mut dice));
