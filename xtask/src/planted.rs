@@ -36,7 +36,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 3: the pointer is not read after the tail",
         "shard_sync.rs",
-        "self.read_pointer().await?;\n        messages",
+        "self.read_pointer().await?;\n            messages",
         "messages",
     ),
     ("rule 4: the version in a pointer is ignored", "shard_sync.rs", "replica.has(&version)", "false"),
@@ -45,8 +45,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 5: deltas are applied before their snapshot",
         "shard_sync.rs",
-        "self.session.stream.deltas(self.shard, self.cursor, pace).await?",
-        "{ let all = self.session.stream.deltas(self.shard, self.cursor, pace).await?; self.apply(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
+        "// Rule 3:",
+        "self.apply(messages.iter().map(|it| (it.sequence, it.payload.clone()))).await?; //",
     ),
     (
         "rule 6: a snapshot is written without an audit",
@@ -60,7 +60,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "stream.replace_pointer(shard, self.latest, pointer.encode()).await?",
         "stream.append(shard, Subject::Pointer, pointer.encode()).await.is_ok()",
     ),
-    ("rule 7: the parts of a refused snapshot stay", "shard_sync.rs", "!parts.is_empty()", "false"),
+    ("rule 7: the parts of a refused snapshot stay", "shard_sync.rs", "&& has_parts", "&& false"),
     ("rule 8: a purge does not wait for the disks", "breaker.rs", "*time <= synced", "true"),
     ("rule 9: an idle shard keeps its tail", "shard_sync.rs", "self.is_idle && self.tail > 0", "false"),
     (

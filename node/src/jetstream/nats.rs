@@ -33,8 +33,8 @@ use async_nats::jetstream::{self, Context, ErrorCode};
 use async_nats::{Client, ConnectOptions, Event, ServerAddr, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::StreamExt;
 use futures_util::stream::{LocalBoxStream, iter};
+use futures_util::{StreamExt, TryFutureExt};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -308,6 +308,13 @@ impl Log {
         self.get(json!({ "last_by_subj": subject })).await
     }
 
+    async fn get_delta(&self, request: Value) -> Result<Option<Message>> {
+        let _room = self.reads.reserve_estimate().await;
+        let delta = self.get(request).await?;
+        self.reads.observe(delta.as_ref().map_or(0, |delta| delta.payload.len()));
+        Ok(delta)
+    }
+
     async fn get(&self, request: Value) -> Result<Option<Message>> {
         let Some(RawMessage { sequence, time, payload, .. }) = self.get_raw(request).await? else {
             return Ok(None);
@@ -376,17 +383,16 @@ impl Stream for Log {
         self.last(&self.subject(shard, Subject::Pointer)).await
     }
 
-    async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>> {
+    fn deltas(&self, shard: usize, after: u64, pace: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>> {
         let subject = self.subject(shard, Subject::Delta);
-        let get = async |request| {
-            let _room = self.reads.reserve_estimate().await;
-            let delta = self.get(request).await?;
-            self.reads.observe(delta.as_ref().map_or(0, |delta| delta.payload.len()));
-            Result::Ok(delta)
+        let batches = async move {
+            let last = self.get_delta(json!({ "last_by_subj": subject })).await?;
+            let first_after = async move |after: u64| {
+                self.get_delta(json!({ "next_by_subj": subject, "seq": after + 1 })).await
+            };
+            Ok(tail::read(after, last.map_or(0, |message| message.sequence), pace, first_after))
         };
-        let last = get(json!({ "last_by_subj": subject })).await?.map_or(0, |message| message.sequence);
-        let first_after = async |after: u64| get(json!({ "next_by_subj": subject, "seq": after + 1 })).await;
-        tail::read(after, last, pace, first_after).await
+        batches.try_flatten_stream().boxed_local()
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {

@@ -20,7 +20,9 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::future::{ok, try_join_all};
+use futures_util::stream::iter;
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use rejoin::codec::{Codec, Columns, Limits};
 use rejoin::{Causal, Delta, Lattice, Replica, Version};
 use tokio::sync::{Notify, watch};
@@ -28,6 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::fragments::{Reassembly, split};
+use super::snapshots::Buffer;
 use super::stream::{
     Delivery, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, StreamError, Subject,
 };
@@ -47,7 +50,7 @@ const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 2_000 };
 /// fall behind the writers.
 const DELTA_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of parts of a snapshot that are requested together.
-const MAX_PARTS: usize = 4;
+const MAX_PARTS: usize = 8;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
 /// The longest wait for a turn to read ahead. With distant servers, one at a time would not keep up.
@@ -69,23 +72,23 @@ pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
     }
 
     /// Takes a snapshot of a copy, of which the stream has a version.
-    async fn snapshot(local: &impl Local<Data = Self>, held: Version) -> Result<Snapshot<Self>> {
-        let read = local.stored(move |replica| Snapshot {
-            bytes: replica.state().encode(),
-            version: replica.version().clone(),
-            deltas: deltas_since(replica, &held),
+    async fn snapshot(local: &impl Local<Data = Self>, held: Version) -> Result<Snapshot<'_, Self>> {
+        let read = local.stored(move |replica| {
+            (replica.state().encode(), replica.version().clone(), deltas_since(replica, &held))
         });
-        read.await
+        let (bytes, version, deltas) = read.await?;
+        Ok(Snapshot { bytes: Buffer::new(iter([Ok(bytes)])), version, deltas })
     }
 
     /// Joins a snapshot. Returns false if it is damaged, or has another version.
-    async fn join(local: &impl Local<Data = Self>, bytes: Vec<u8>, version: &Version) -> Result<bool> {
-        join_at_once(local, &bytes, version).await
+    async fn join(local: &impl Local<Data = Self>, mut bytes: Buffer<'_>, version: &Version) -> Result<bool> {
+        bytes.fill_to(usize::MAX).await?;
+        join_at_once(local, &bytes.take(usize::MAX), version).await
     }
 }
 
-pub(crate) struct Snapshot<D: Content> {
-    pub(super) bytes: Vec<u8>,
+pub(crate) struct Snapshot<'a, D: Content> {
+    pub(super) bytes: Buffer<'a>,
     pub(super) version: Version,
     /// Its events that the stream lacks, if the log has them.
     pub(super) deltas: Option<Deltas<D>>,
@@ -253,13 +256,16 @@ pub(crate) async fn is_held<S: Stream>(
     session.purge(shard, &mut pointer, Pace::Quick).await?;
     let mut missing = version.difference(&pointer.version);
     if !missing.is_empty() {
-        let messages = session.stream.deltas(shard, pointer.covers, Pace::Quick).await?;
+        let mut batches = session.stream.deltas(shard, pointer.covers, Pace::Quick);
         let (mut fragments, latest) = (Reassembly::default(), message.map_or(0, |pointer| pointer.sequence));
-        let deltas =
-            messages.into_iter().filter_map(|delta| fragments.push(delta.sequence, delta.payload, latest));
-        deltas
-            .flat_map(|bytes| Delta::<Keys>::decode(&bytes))
-            .for_each(|delta| missing.subtract(delta.events()));
+        while let Some(messages) = batches.try_next().await? {
+            let deltas = messages
+                .into_iter()
+                .filter_map(|delta| fragments.push(delta.sequence, delta.payload, latest));
+            deltas
+                .flat_map(|bytes| Delta::<Keys>::decode(&bytes))
+                .for_each(|delta| missing.subtract(delta.events()));
+        }
     }
     Ok(missing.is_empty())
 }
@@ -448,17 +454,18 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
 
     /// Reads everything after the cursor.
     async fn catch_up(&mut self, pace: Pace) -> Result {
-        let mut messages = self.session.stream.deltas(self.shard, self.cursor, pace).await?;
-        let before = self.latest;
-        // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
-        // is joined first, or clients would see writes without those that they depend on.
-        self.read_pointer().await?;
-        messages.retain(|message| message.sequence > self.cursor);
-        let messages = messages.into_iter().map(|message| (message.sequence, message.payload));
-        // One bad message must not stop a shard. If it had events, the audit of their writer finds
-        // them missing from the next snapshot, and publishes them again.
-        for _ in 0..self.apply(messages).await? {
-            self.local.report(Report::Skipped).await;
+        let (mut batches, before) = (self.session.stream.deltas(self.shard, self.cursor, pace), self.latest);
+        while let Some(mut messages) = batches.try_next().await? {
+            // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
+            // is joined first, or clients would see writes without those that they depend on.
+            self.read_pointer().await?;
+            messages.retain(|message| message.sequence > self.cursor);
+            let messages = messages.into_iter().map(|message| (message.sequence, message.payload));
+            // One bad message must not stop a shard. If it had events, the audit of their writer finds
+            // them missing from the next snapshot, and publishes them again.
+            for _ in 0..self.apply(messages).await? {
+                self.local.report(Report::Skipped).await;
+            }
         }
         // The earlier pointer was there before the deltas were read, so none before it is left.
         self.cursor = self.cursor.max(before);
@@ -576,13 +583,15 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         if self.local.merge(move |replica| replica.has(&version)).await? {
             return is_intact::<L::Data>(stream, self.shard, pointer).await;
         }
-        let mut bytes = pointer.inline.clone();
-        let parts = (0..pointer.parts()).map(|number| stream.part(self.shard, pointer.snapshot, number));
-        let mut parts = futures_util::stream::iter(parts).buffered(MAX_PARTS);
-        while let Some(part) = parts.next().await {
-            let Some(part) = part? else { return Ok(false) };
-            bytes.extend(part);
-        }
+        let part = |number| stream.part(self.shard, pointer.snapshot, number);
+        // No request is in flight between two groups. It would keep the window from others while the join waits.
+        let groups = iter(0..pointer.parts())
+            .chunks(MAX_PARTS)
+            .then(|group| try_join_all(group.into_iter().map(part)));
+        // A missing part ends the snapshot, which is then incomplete.
+        let parts = groups.map_ok(Option::<Vec<_>>::from_iter).try_take_while(|group| ok(group.is_some()));
+        let parts = parts.map_ok(|group| group.unwrap_or_default().concat());
+        let bytes = Buffer::new(iter([Ok(pointer.inline.clone())]).chain(parts));
         L::Data::join(self.local, bytes, &pointer.version).await
     }
 
@@ -635,22 +644,28 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Writes a snapshot. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let Snapshot { bytes: state, version, deltas } =
+        let Snapshot { mut bytes, version, deltas } =
             L::Data::snapshot(self.local, self.held.clone()).await?;
+        bytes.fill().await?;
         // With a single event that no delta has, all followers would have to read the snapshot.
-        self.append_all(deltas).await?;
+        bytes.keep_alive(self.append_all(deltas)).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
-        let (inline, parts) = state.split_at(if state.len() <= MAX_INLINE_BYTES { state.len() } else { 0 });
-        for (number, part) in (0..).zip(parts.chunks(MAX_MESSAGE_BYTES)) {
-            stream.append(shard, Subject::Part { snapshot, number }, part.to_vec()).await?;
+        let has_parts = bytes.len() > MAX_INLINE_BYTES;
+        let inline = bytes.take(if has_parts { 0 } else { MAX_INLINE_BYTES });
+        let (mut size, mut number) = (inline.len() as u64, 0);
+        while bytes.len() > 0 {
+            let part = bytes.take(MAX_MESSAGE_BYTES);
+            size += part.len() as u64;
+            bytes.keep_alive(stream.append(shard, Subject::Part { snapshot, number }, part)).await?;
+            bytes.fill().await?;
+            number += 1;
         }
-        let size = state.len() as u64;
         // Rule 14: the beginning of a delta must not be purged while its end may still come.
         let covers =
             self.fragments.first_after(self.latest).map_or(self.cursor, |first| self.cursor.min(first - 1));
-        let pointer = Pointer { covers, version, snapshot, size, inline: inline.into(), earlier };
+        let pointer = Pointer { covers, version, snapshot, size, inline, earlier };
         // Rule 7: a snapshot that another node has written meanwhile may have other events.
-        if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && !parts.is_empty() {
+        if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && has_parts {
             stream.remove_parts(shard, snapshot).await?;
         }
         let before = self.latest;

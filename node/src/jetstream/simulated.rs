@@ -13,15 +13,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::stream::{LocalBoxStream, pending, unfold};
+use futures_util::stream::{LocalBoxStream, pending, try_unfold, unfold};
 use rejoin::{Codec, Delta, Version};
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::node::{Node, Shard};
-use super::stream::StreamError;
-use super::stream::{Delivery, Info, JetStream, Message, Pace, Pointer, Result, Stream, Subject, stream_of};
+use super::stream::{
+    Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
+    Subject, stream_of,
+};
 use crate::keyspace::entry::Keys;
 
 /// The time of a message between a node and JetStream.
@@ -193,6 +195,20 @@ impl State {
         self.messages(shard, subject).next_back().map_or(0, |message| message.sequence)
     }
 
+    /// Sends a batch of the deltas after a sequence number. Also returns the number of its last one, if more follow.
+    fn read_deltas(&mut self, shard: usize, after: u64) -> (Vec<Message>, Option<u64>) {
+        let (tail, mut bytes) = (self.messages(shard, Subject::Delta).filter(|it| it.sequence > after), 0);
+        let fits = |message: &&Message| {
+            let before = bytes;
+            bytes += message.payload.len();
+            before < MAX_BUFFERED_BYTES
+        };
+        let batch: Vec<Message> = tail.take_while(fits).cloned().collect();
+        batch.iter().for_each(|message| _ = self.enqueue(message.payload.len()));
+        let last = batch.last().map(|message| message.sequence);
+        (batch, last.filter(|last| *last < self.last(shard, Subject::Delta)))
+    }
+
     /// Sends a message to the subscribers of a shard.
     fn repeat(&mut self, shard: usize, size: usize, delivered: &Delivery) {
         for (line, sender) in self.subscribers.get(&shard).cloned().unwrap_or_default() {
@@ -362,14 +378,12 @@ impl Stream for Log {
         self.last(shard, Subject::Pointer).await
     }
 
-    async fn deltas(&self, shard: usize, after: u64, _: Pace) -> Result<Vec<Message>> {
-        let read = |state: &mut State| {
-            let tail = state.messages(shard, Subject::Delta).filter(|message| message.sequence > after);
-            let tail: Vec<Message> = tail.cloned().collect();
-            tail.iter().for_each(|message| _ = state.enqueue(message.payload.len()));
-            (tail, 0)
-        };
-        self.request(Operation::Deltas, 0, read).await
+    fn deltas(&self, shard: usize, after: u64, _: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>> {
+        let batches = try_unfold(Some(after), move |after| async move {
+            let Some(after) = after else { return Ok(None) };
+            self.request(Operation::Deltas, 0, |state| (Some(state.read_deltas(shard, after)), 0)).await
+        });
+        batches.boxed_local()
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {

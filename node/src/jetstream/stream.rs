@@ -28,6 +28,8 @@ use crate::keyspace::sharding::{CLUSTER, Sharding};
 pub(crate) const MAX_MESSAGE_BYTES: usize = 512 << 10;
 /// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
 pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
+/// The bytes of a snapshot or of a tail that are in memory at a time. The next ones are read once these are used.
+pub(crate) const MAX_BUFFERED_BYTES: usize = if cfg!(test) { 1 << 20 } else { 16 << 20 };
 /// The maximum number of shards in one stream. A stream has one leader, and must fit on the disk of
 /// one server.
 pub(crate) const SHARDS_IN_STREAM: usize = 256;
@@ -110,8 +112,8 @@ pub(crate) trait Stream: 'static {
     async fn pointer(&self, shard: usize) -> Result<Option<Message>>;
 
     /// Returns the deltas of a shard after a sequence number, up to the last one that the leader
-    /// has. Deltas that were removed are skipped without notice.
-    async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>>;
+    /// has, in one or more batches of up to about [`MAX_BUFFERED_BYTES`]. Deltas that were removed are skipped without notice.
+    fn deltas(&self, shard: usize, after: u64, pace: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>>;
 
     /// Appends a message, and returns its sequence number once a majority of the servers has it.
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64>;

@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep};
 use super::breaker::Times;
 use super::fragments::split;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
-use super::stream::{MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
-use crate::keyspace::entry::{Blob, Keys};
+use super::snapshots::with_length;
+use super::stream::{MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
+use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::Sharding;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ fn subjects(servers: &Servers) -> Vec<Subject> {
 fn snapshot_of(mut replica: Replica<Keys>) -> Vec<u8> {
     replica.use_slices(100);
     let mut snapshot = replica.snapshot().unwrap();
-    std::iter::from_fn(|| replica.next_slice(&mut snapshot)).map(Blob::from).collect::<Vec<_>>().encode()
+    std::iter::from_fn(|| replica.next_slice(&mut snapshot)).flat_map(|slice| with_length(&slice)).collect()
 }
 
 /// Returns a valid pointer to a copy, which covers no message.
@@ -298,6 +299,27 @@ fn a_large_write_to_a_larger_shard_takes_no_snapshot() {
         assert_eq!(subjects(servers)[before..], [Subject::Delta; 2]);
         assert!(!oslo.is_ready(), "the audit of a closed shard finds the write too");
         assert_eq!([keys(&lima), keys(&*fresh(servers).await)], [["a", "large"]; 2]);
+    });
+}
+
+#[test]
+fn a_shard_that_is_larger_than_the_buffer_is_saved_and_read_as_it_goes() {
+    simulate(async |servers| {
+        let (node, oslo) = following(servers, RARELY).await;
+        let fill =
+            |byte| (0..80).for_each(|n| _ = oslo.write(&n.to_string(), &vec![byte; MAX_BUFFERED_BYTES / 10]));
+        // The first write is too large for a delta.
+        oslo.write("large", &vec![0; MAX_MESSAGE_BYTES]);
+        fill(1);
+        let part = || subjects(servers).iter().any(|subject| matches!(subject, Subject::Part { .. }));
+        within(SECOND, || servers.state().shards.contains_key(&0) && part()).await;
+        node.connection.line().stalled = Some(Operation::Append);
+        fill(2);
+        assert!(oslo.replica.borrow().is_backlogged(), "most slices are not taken yet");
+        node.connection.line().stalled = None;
+        within(10 * SECOND, || servers.version(0).covers(oslo.replica.borrow().version())).await;
+        let lima = fresh(servers).await;
+        assert!(lima.replica.borrow().state() == oslo.replica.borrow().state());
     });
 }
 
