@@ -29,6 +29,8 @@ pub(super) const MAX_OPENING: [usize; 2] = [1, 4];
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The memory beyond the limit that shards may take while none can be closed, in bytes.
 const RESERVE: u64 = 256 << 20;
+/// The part of it within which further shards are opened. A request for too many must leave room for the writes of others.
+const OPENING_RESERVE: u64 = RESERVE / 4 * 3;
 
 type Result<T = ()> = std::result::Result<T, OpenError>;
 
@@ -221,7 +223,7 @@ impl Memory<'_> {
             return self.close(shard);
         }
         if self.loaded().next().is_some()
-            && self.limit.is_some_and(|limit| resident() > limit.saturating_add(RESERVE))
+            && self.limit.is_some_and(|limit| resident() > limit.saturating_add(OPENING_RESERVE))
         {
             return Err(OpenError::MemoryFull);
         }
@@ -296,7 +298,8 @@ impl Memory<'_> {
                 self.cache.loaded(shard).into_iter().for_each(Loaded::begin_closing);
                 return Ok(false);
             }
-            () if version.is_empty() && !self.cache.all[shard].was_open => DiskCopy::Absent,
+            // Its first opening has failed. A snapshot without its tail is no copy.
+            () if !self.cache.all[shard].was_open => DiskCopy::Absent,
             () if loaded.is_held(version) => DiskCopy::Held(version.clone()),
             () => DiskCopy::Unchecked,
         };

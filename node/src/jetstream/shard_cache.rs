@@ -112,6 +112,8 @@ pub(super) struct CachedShard {
     pub(super) used: u64,
     /// True if clients could use the shard at some time in this run.
     pub(super) was_open: bool,
+    /// True from the beginning of a session until the first audit in it. The stream may have lost the shard before.
+    is_unaudited: bool,
     /// The time at which the shard is opened for a purge.
     pub(super) purge_at: Option<u64>,
 }
@@ -119,6 +121,7 @@ pub(super) struct CachedShard {
 /// The copy of a closed shard on the disk.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) enum DiskCopy {
+    /// There is none, or only a part of its first opening.
     #[default]
     Absent,
     /// It may have events that the stream lacks.
@@ -225,12 +228,18 @@ impl ShardCache {
     /// be audited counts as at least one, so the number is never 0 before JetStream has answered.
     pub(crate) fn unpublished(&self, keys: &Keyspace) -> u128 {
         let of = |(cached, replica): (&CachedShard, &Replica<Keys>)| match cached.loaded.as_deref() {
-            Some(Loaded { held: Some(held), .. }) => replica.version().difference(held).dot_count(),
+            Some(Loaded { held: Some(held), .. }) => {
+                replica.version().difference(held).dot_count().max(cached.is_unaudited.into())
+            }
             Some(Loaded { at_first, .. }) if cached.copy != DiskCopy::Unchecked => {
                 replica.version().difference(at_first).dot_count().max(1)
             }
             Some(_) => replica.version().dot_count().max(1),
-            None => (cached.copy == DiskCopy::Unchecked).into(),
+            None => match cached.copy {
+                DiskCopy::Absent => 0,
+                DiskCopy::Unchecked => 1,
+                DiskCopy::Held(_) => cached.is_unaudited.into(),
+            },
         };
         self.all.iter().zip(keys.shards().iter().chain([keys.cluster()])).map(of).sum()
     }
@@ -311,9 +320,18 @@ impl ShardCache {
         own.or(self.problems.get(&stream_of(shard)))
     }
 
-    /// Records the state of a stream's breaker, and logs when the first one opens and the
+    /// Records that the stream has all events of a closed shard.
+    pub(crate) fn record_audit(&mut self, shard: usize) {
+        self.all[shard].is_unaudited = false;
+    }
+
+    /// Records a new state of a stream's breaker, and logs when the first one opens and the
     /// last one closes.
-    pub(crate) fn set_problem(&mut self, stream: usize, problem: Option<StreamError>) {
+    pub(crate) fn handle_session(&mut self, stream: usize, problem: Option<StreamError>) {
+        let roots = (0..self.all.len() - 1).chain([CLUSTER]);
+        for root in roots.filter(|root| problem.is_none() && stream_of(*root) == stream) {
+            self.cached(root).is_unaudited = true;
+        }
         if let Some(problem) = problem {
             if self.problems.is_empty() {
                 self.log_problem(&problem);
@@ -436,6 +454,7 @@ impl ShardCache {
         report: Report,
     ) {
         let (holds_all, was_open) = (self.holds_all, self.cached(root).was_open);
+        let is_absent = self.cached(root).copy == DiskCopy::Absent;
         // The first shard that fails stands for all.
         if let Report::Failed(problem) = &report
             && self.problem().is_none()
@@ -465,12 +484,13 @@ impl ShardCache {
                     keys.replica_mut(root).forget(&held);
                 }
                 (loaded.held, loaded.problem) = (Some(held), None);
+                self.cached(root).is_unaudited = false;
             }
             Report::Skipped => self.counts.skipped += 1,
             Report::Failed(problem) => {
                 loaded.problem = Some(problem.clone());
                 // A copy may be stale, as on any node that is cut off.
-                if was_open || !loaded.at_first.is_empty() {
+                if was_open || !is_absent && !loaded.at_first.is_empty() {
                     self.open(root);
                 }
                 let cause = Cause::new(problem);

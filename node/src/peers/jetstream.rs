@@ -184,7 +184,7 @@ async fn audit_closed<S: Stream>(breaker: &Breaker<S>, handle: &Handle, shards: 
     loop {
         let state = states.borrow_and_update().clone();
         let problem = state.clone().and_then(Result::err);
-        _ = handle.run(move |db| db.cache.as_mut().map(|cache| cache.set_problem(stream, problem))).await;
+        _ = handle.run(move |db| db.cache.as_mut().map(|cache| cache.handle_session(stream, problem))).await;
         let audit = async {
             let Some(Ok(session)) = state else { return std::future::pending().await };
             for (count, shard) in shards.clone().cycle().enumerate() {
@@ -207,7 +207,9 @@ async fn audit_closed<S: Stream>(breaker: &Breaker<S>, handle: &Handle, shards: 
 async fn audit<S: Stream>(session: &Session<S>, handle: &Handle, shard: usize) -> Result<(), StreamError> {
     match handle.run(move |db| db.cache.as_ref()?.closed_copy(shard)).await? {
         None | Some(DiskCopy::Absent) => Ok(()),
-        Some(DiskCopy::Held(version)) if is_held(session, shard, &version).await? => Ok(()),
+        Some(DiskCopy::Held(version)) if is_held(session, shard, &version).await? => {
+            Ok(handle.run(move |db| db.cache.iter_mut().for_each(|cache| cache.record_audit(shard))).await?)
+        }
         Some(_) => Ok(handle.open_quietly(shard).await.map(drop)?),
     }
 }

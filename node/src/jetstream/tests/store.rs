@@ -22,7 +22,7 @@ use crate::db::waits::Wake;
 use crate::jetstream::ShardCache;
 use crate::jetstream::opening::MAX_OPENING;
 use crate::jetstream::shard_cache::Phase;
-use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
+use crate::jetstream::simulated::{Connection, DELAY, Line, Operation, Servers};
 use crate::jetstream::stream::Subject;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
@@ -282,6 +282,44 @@ async fn a_large_shard_is_saved_and_opened_in_slices() {
     for node in [writer, reader] {
         node.handle.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_snapshot_without_its_tail_is_no_copy() {
+    let writer = Node::start(true, None);
+    let version = writer.write().await;
+    until(async || writer.servers.state().messages(0, Subject::Pointer).next().is_some()).await;
+    writer.handle.stop().await;
+
+    let reader = Node::start_at(writer.servers.clone(), true, Some(Operation::Deltas), Settings::default());
+    let (first, ()) = tokio::join!(reader.handle.open(&[0], None), async {
+        until(async || reader.run(|db| db.keys.replica(0).version().clone()).await == version).await;
+        reader.connection.line().loss = 1.0;
+    });
+    until(async || reader.phase().await.is_none()).await;
+    assert!(first.is_err() && reader.handle.open(&[0], None).await.is_err());
+    *reader.connection.line() = Line::default();
+    until(async || reader.handle.open(&[0], None).await.is_ok()).await;
+    reader.handle.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn closed_shards_count_as_unpublished_until_a_new_session_has_audited_them() {
+    let node = Node::start(true, None);
+    let unpublished = async || node.run(|db| db.cache.as_ref().unwrap().unpublished(&db.keys)).await;
+    let version = node.write().await;
+    node.close().await;
+    until(async || unpublished().await == 0).await;
+    // A real engine takes time to answer for each shard.
+    node.connection.line().stalled = Some(Operation::Deltas);
+    node.servers.state().remove(0, |_, _| true);
+    node.servers.elect(|_| true);
+    until(async || unpublished().await > 0).await;
+    node.connection.line().stalled = None;
+    until(async || unpublished().await == 0).await;
+    assert!(node.servers.version(0).covers(&version));
+    node.handle.stop().await;
 }
 
 #[tokio::test]
