@@ -322,6 +322,28 @@ fn an_outdated_etag_does_not_replace_a_counted_number() {
 }
 
 #[test]
+fn an_outdated_etag_makes_no_siblings_with_an_expiry() {
+    let (data, [port]) = (Data::new("stale-expiry"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    for paths in [["/v1/keys/k", "/v1/keys/k?expires=60"], ["/v1/keys/k?expires=60", "/v1/keys/k"]] {
+        node.put("k", "0");
+        let over = format!("If-Match: {}\r\n", header(&node.ask("GET", paths[0], "", "").1, "etag").unwrap());
+        assert_eq!(paths.map(|path| node.ask("PUT", path, &over, "1").0), [204, 412]);
+    }
+}
+
+#[test]
+fn an_equal_value_is_written_again_but_not_replicated_again() {
+    let (data, [port]) = (Data::new("equal"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    let [first, replicated, written] = ["/write", "/replicate", "/write"].map(|path| {
+        assert_eq!(node.ask("POST", path, "", r#"{"key": "k", "value": 1}"#).0, 200);
+        header(&node.ask("GET", "/v1/keys/k", "", "").1, "etag").unwrap().to_owned()
+    });
+    assert!(first == replicated && first != written);
+}
+
+#[test]
 fn the_etag_of_a_large_collection_is_short() {
     let (data, [port, redis]) = (Data::new("short-etag"), free_ports());
     let (node, mut client) = with_redis(&data, port, redis, &[]);

@@ -63,7 +63,9 @@ impl Keyspace {
     pub(crate) fn delete_over(&mut self, key: &[u8], token: &Version) -> Result<(), Error> {
         if self.has(key) {
             self.write_within(key, token, delete)?;
-            self.notify(b'g', "del", key);
+            if !self.has(key) {
+                self.notify(b'g', "del", key);
+            }
         }
         Ok(())
     }

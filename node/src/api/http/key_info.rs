@@ -12,6 +12,7 @@ use utoipa::openapi::ObjectBuilder;
 use super::params::one_of;
 use super::values::{json_of, json_of_text, raw};
 use crate::db::Db;
+use crate::keyspace::database::name_of;
 use crate::keyspace::entry::pages::Text;
 use crate::keyspace::entry::{Entry, NEVER, StringValue};
 
@@ -45,7 +46,7 @@ impl KeyInfo {
         let size = text.and_then(|text| Some(text.len()).filter(|_| shown(text, max_bytes).is_none()));
         let expires_at = view.map(|view| view.expires_at()).filter(|expires_at| *expires_at != NEVER);
         KeyInfo {
-            key: String::from_utf8_lossy(key).into(),
+            key: String::from_utf8_lossy(name_of(key)).into(),
             kind: view.and_then(|view| view.kind()).map_or("none", |kind| kind.name()).into(),
             size,
             value: view.filter(|_| size.is_none()).and_then(|view| json_of(view, max_bytes)).map(raw),

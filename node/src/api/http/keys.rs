@@ -24,7 +24,7 @@ use super::values::{Value, quoted, quoted_len, text_of, to_json, to_store};
 use super::{Answer, ApiError, Node, json};
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::keyspace::database::Database;
+use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
 /// The maximum number of keys in one answer.
@@ -66,23 +66,28 @@ struct Written {
     message: String,
 }
 
-/// Write a value
+/// Write a value, unless this node has it
+///
+/// So programs can forward each write to all nodes without an end.
 #[utoipa::path(post, path = "/replicate", params(Quorum), request_body = Write,
     responses((status = 200, description = "Done.", body = Written)))]
 pub(super) async fn replicate(node: State<Node>, parts: RequestParts, body: JsonBody<Write>) -> Answer {
-    write(node, parts, body).await
+    store(node, parts, body.0, true).await
 }
 
 // This interface is a common example of eventual consistency.
 /// Write a value
 #[utoipa::path(post, path = "/write", params(Quorum), request_body = Write,
     responses((status = 200, description = "Done.", body = Written)))]
-pub(super) async fn write(State(node): State<Node>, parts: RequestParts, body: JsonBody<Write>) -> Answer {
-    let Write { key, value } = body.0;
+pub(super) async fn write(node: State<Node>, parts: RequestParts, body: JsonBody<Write>) -> Answer {
+    // An equal value must win over the earlier writes of other nodes too.
+    store(node, parts, body.0, false).await
+}
+
+async fn store(State(node): State<Node>, parts: RequestParts, write: Write, skips_equal: bool) -> Answer {
+    let Write { key, value } = write;
     check(key.as_bytes())?;
     let (message, text) = (format!("Key {key} updated"), text_of(&value, NEVER));
-    // Writing an equal value creates no event. So programs can forward each write to all nodes
-    // without an end.
     let shard = node.shard_of(key.as_bytes());
     let parts = parts.with([Request::like_set(key.as_bytes())]);
     let work = move |db: &mut Db| {
@@ -94,7 +99,7 @@ pub(super) async fn write(State(node): State<Node>, parts: RequestParts, body: J
                 && view.is_json() == text.is_json()
                 && view.read().as_deref() == Some(&*text.bytes)
         };
-        if !old.is_some_and(is_equal) {
+        if !(skips_equal && old.is_some_and(is_equal)) {
             db.claim(|_| key.len() + text.bytes.len())?;
             db.keys.set_string(key.as_bytes(), to_store(&db.keys, &text));
         }
@@ -140,7 +145,7 @@ pub(super) async fn all(State(node): State<Node>, mut parts: RequestParts) -> An
         // JSON cannot hold a file that is not UTF-8.
         let is_text = !matches!(&value, Value::Text { bytes, .. } if std::str::from_utf8(bytes).is_err());
         let value = if is_text { value.json(&mut lease)? } else { "null".into() };
-        Ok([quoted(&key), value].join(": "))
+        Ok([quoted(name_of(&key)), value].join(": "))
     };
     let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, ApiError>>()?;
     Ok((parts.token, joined("{", members, "}")).into_response())

@@ -30,7 +30,7 @@ use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::decimal::{float, integer, respelled};
-use crate::keyspace::entry::{Kind, Number, StringValue};
+use crate::keyspace::entry::{Kind, NEVER, Number, StringValue};
 use crate::keyspace::ranks::Row;
 use crate::keyspace::types::list::{End, item};
 use crate::keyspace::types::zset::Condition;
@@ -286,11 +286,13 @@ impl<'a> Checked<'a> {
         let add = |mut number: Number<'a>, by| number.add(by).map(|()| Some(Found::Text(number)));
         Ok(match act {
             Act::Put(text, over) => {
-                self.check_token(key, over.as_ref())?;
+                // Siblings have one expiry, so one of them would end at the wrong time.
+                let expires = || text.expires_at() != NEVER || self.db.keys.expires_at(key) != Some(NEVER);
+                self.check_token(key, over.as_ref(), || !expires())?;
                 Some(Found::Text(Number::new(&text.bytes)))
             }
             Act::Delete(over) => {
-                self.check_token(key, over.as_ref())?;
+                self.check_token(key, over.as_ref(), || true)?;
                 // A text that the token does not cover stays.
                 let is_stale =
                     |over: &Version| self.db.keys.has(key) && !over.covers(&self.db.keys.token(key));
@@ -332,10 +334,15 @@ impl<'a> Checked<'a> {
 
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
     /// replaced, so such a value must be unchanged.
-    fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
+    fn check_token(
+        &self,
+        key: &[u8],
+        over: Option<&Version>,
+        may_be_sibling: impl Fn() -> bool,
+    ) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
-        // Plain texts can always be replaced in part: a later text stays as a sibling.
-        let is_plain = self.db.keys.peek(key).is_none_or(|entry| entry.view().is_plain());
+        // Plain texts can be replaced in part: a later text stays as a sibling.
+        let is_plain = self.db.keys.peek(key).is_none_or(|entry| entry.view().is_plain() && may_be_sibling());
         if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }
@@ -361,7 +368,7 @@ impl Request {
 
     /// Returns a request that resets the same counters as a write of a text to a key.
     pub(super) fn like_set(key: &[u8]) -> Self {
-        let act = Act::Put(StringValue::new(&b""[..], crate::keyspace::entry::NEVER), None);
+        let act = Act::Put(StringValue::new(&b""[..], NEVER), None);
         Request { key: key.into(), part: Vec::new(), act }
     }
 
