@@ -34,7 +34,7 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Extension, Request, State};
-use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, HOST};
+use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, EXPECT, HOST};
 use axum::http::{HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use s3s::auth::SimpleAuth;
@@ -124,6 +124,8 @@ async fn answer(
     }
     let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
     let (has_content, is_read, mut lease) = (!body.is_end_stream(), head.method.is_safe(), Lease::default());
+    // An empty body gets no `100 Continue`. Without one, boto3 misreads the next answer on the connection, and hangs.
+    let expects_in_vain = !has_content && head.headers.contains_key(EXPECT);
     let answer = match guard::admit(&mut head) {
         Ok(()) if is_stopping() => Err(Error::Stopping.into()),
         Ok(()) => {
@@ -172,6 +174,7 @@ async fn answer(
     // A body that was not read ends the connection, and so could the timeout for strangers. The client must not
     // send another request on it.
     if has_content && !answer.status().is_success()
+        || expects_in_vain
         || !visitor.is_authenticated()
         || guests.must_close(&permit)
     {

@@ -34,7 +34,7 @@ def javascript(one, other):
 
 def python(one, other):
     # Without this setting, boto3 presigns with version 2.
-    config = botocore.config.Config(signature_version="s3v4", retries={"max_attempts": 0})
+    config = botocore.config.Config(signature_version="s3v4", read_timeout=20, retries={"max_attempts": 0})
     writer, reader = (boto3.client("s3", endpoint_url=url, config=config) for url in (one, other))
     at = {"Bucket": BUCKET, "Key": f"boto3/{NAME}"}
     writer.upload_file("tree/large", *at.values(), ExtraArgs={"Metadata": {"author": "Ada"}, "ContentType": "image/png"})
@@ -51,8 +51,9 @@ def python(one, other):
     assert requests.get(link, headers={"If-None-Match": answer.headers["ETag"]}).status_code == 304
 
     names = [f"pages/{n} ñ" for n in range(7)]
-    for name in names:
-        writer.put_object(Bucket=BUCKET, Key=name)
+    # A put after one with an empty body must not hang.
+    for name, body in zip(names, [b"", b"x"] * 4):
+        writer.put_object(Bucket=BUCKET, Key=name, Body=body)
     pages = reader.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, Prefix="pages/", MaxKeys=3)
     assert list(pages.search("Contents[].Key")) == names
 
