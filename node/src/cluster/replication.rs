@@ -86,6 +86,8 @@ pub(super) struct Links {
     ping_at: u64,
     /// The version that was last reported early, with the monotonic time and the logged bytes of that report.
     reported: (Version, u64, u64),
+    /// The same time and bytes for each of several shards.
+    reported_shards: Vec<(u64, u64)>,
     /// The members without a connection, each with the version of this node when that began, and the monotonic time
     /// until which the log is kept in any case.
     absent: BTreeMap<NodeId, (Version, u64)>,
@@ -384,6 +386,7 @@ impl Cluster {
         let rounds: Vec<_> = self.expiry.questions.drain(..).collect();
         self.links.is_late = false;
         self.shorten_logs(keys);
+        self.report_shards(keys);
         self.apply_backpressure(keys);
         for (&connection, open) in &mut self.links.all {
             // Without the list, a new node would take itself and this peer for all members, or for a
@@ -426,6 +429,25 @@ impl Cluster {
                 && let Some(frame) = open.messages.pop()
             {
                 outbox.push(connection, frame);
+            }
+        }
+    }
+
+    /// Reports the versions of several shards as early as that of a single one. After a transfer, the writers of the
+    /// peers [wait](super::backpressure) for these reports.
+    fn report_shards(&mut self, keys: &Keyspace) {
+        if keys.shards().len() == 1 || self.has_jetstream() {
+            return;
+        }
+        let Links { all, reported_shards, .. } = &mut self.links;
+        reported_shards.resize(keys.shards().len(), (0, 0));
+        let max_bytes = MAX_UNREPORTED_BYTES / keys.shards().len() as u64;
+        for (shard, (replica, (at, bytes))) in keys.shards().iter().zip(reported_shards).enumerate() {
+            let grown = replica.logged_bytes().abs_diff(*bytes);
+            let is_due = grown >= max_bytes || grown > 0 && self.uptime >= *at + TICK.as_millis() as u64;
+            if is_due && replica.is_stored() {
+                (*at, *bytes) = (self.uptime, replica.logged_bytes());
+                all.values_mut().for_each(|open| open.links[shard].report_version());
             }
         }
     }

@@ -56,3 +56,16 @@ fn writers_are_slowed_until_the_shards_have_arrived() {
     exchange(&mut sides, &ends);
     assert_eq!(flood(&mut sides[0]), 40);
 }
+
+#[test]
+fn writers_go_on_as_the_peer_gets_their_writes_after_a_transfer() {
+    let (mut sides, ends) = joining();
+    while !are_equal(&sides) {
+        turn(&mut sides, &ends);
+    }
+    for _ in 0..5 {
+        flood(&mut sides[0]);
+        (0..20).for_each(|_| turn(&mut sides, &ends));
+        assert!(!sides[0].db.keys.is_backlogged());
+    }
+}
