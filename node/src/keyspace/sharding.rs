@@ -23,17 +23,19 @@ impl Sharding {
         if self.count() == 1 {
             return 0;
         }
-        let tag = key.iter().position(|byte| *byte == b'{').and_then(|start| {
-            let tag = &key[start + 1..];
-            tag.iter().position(|byte| *byte == b'}').filter(|len| *len > 0).map(|len| &tag[..len])
-        });
         // FNV-1a, and a multiplication that spreads the last byte.
-        let hash = tag.unwrap_or(key).iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        let hash = tag_of(key).unwrap_or(key).iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
         });
         (((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % self.count() as u32)
             as usize
     }
+}
+
+/// Returns the part of a key in its first braces, unless that is empty.
+pub(crate) fn tag_of(key: &[u8]) -> Option<&[u8]> {
+    let tag = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
+    tag.iter().position(|byte| *byte == b'}').filter(|len| *len > 0).map(|len| &tag[..len])
 }
 
 /// A set of shards, which may also contain [`CLUSTER`]. Each write inserts into one, so that takes

@@ -102,7 +102,7 @@ const COMMANDS: &str = "SET t# #;INCR t#;APPEND t# #;MSET t# 1 t# 2 t# 3 t# 4 t#
     DEL t# t# s# l# z# x# y# t#;EXISTS t# t# t# s# s# l# l# z# z#;RENAME t# t#;COPY s# s# REPLACE;\
     SADD s# # #;SMOVE s# s# #;SUNIONSTORE s# s# s#;SINTERCARD 2 s# s#;RPUSH l# # #;LMOVE l# l# LEFT RIGHT;\
     LMPOP 2 l# l# LEFT;SORT l# BY t* GET t* STORE l#;ZADD z# # m#;ZUNIONSTORE z# 2 z# z#;ZRANK z# m#;\
-    SORT l# STORE store ALPHA;BITOP OR t# t# t#;LCS t# t#;OBJECT ENCODING t#;DBSIZE;DBSIZE 1;KEYS t*;\
+    SORT l# STORE store ALPHA;SET {w}# #;SORT l# BY {w}* GET {w}* ALPHA;BITOP OR t# t# t#;LCS t# t#;OBJECT ENCODING t#;DBSIZE;DBSIZE 1;KEYS t*;\
     WATCH t#,GET t#,MULTI,INCR t#,SADD s# #,DBSIZE,EXEC;REJOIN.CONSISTENCY quorum 20000;REJOIN.CONSISTENCY one";
 
 #[test]
@@ -144,14 +144,16 @@ fn answers_are_those_of_a_node_that_holds_everything() {
 }
 
 #[test]
-fn a_script_cannot_use_a_closed_shard() {
+fn a_script_uses_closed_shards_unless_it_has_written() {
     let engine = Engine::start("scripts");
     let ((old, mut writer), (_new, mut reader)) = (engine.node(), engine.node());
     assert_eq!(writer.ask("SET {a}2 tea"), "+OK");
     publish(&old);
-    let script = "EVAL return(redis.call('get','{a}2'))";
-    assert!(reader.ask(&format!("{script} 0")).contains("pass the key in KEYS"));
-    assert_eq!(reader.ask(&format!("{script} 1 {{a}}1")), "tea");
+    let script = "EVAL redis.call('set',KEYS[1],1);return(redis.call('get','{a}2')) 1";
+    assert!(reader.ask(&format!("{script} {{b}}1")).contains("pass the key in KEYS"));
+    assert_eq!(reader.ask(&format!("{script} {{a}}1")), "tea");
+    // Flask-Limiter resets its counters in this way.
+    assert_eq!(reader.ask("EVAL return(redis.call('del',unpack(redis.call('keys','*')))) 0"), ":3");
 }
 
 #[test]

@@ -274,12 +274,24 @@ fn a_full_node_releases_a_lock() {
 }
 
 #[test]
-fn a_quorum_covers_only_the_shards_of_declared_keys() {
+fn a_script_gets_quorums_for_undeclared_keys_until_it_has_an_effect() {
     let data = Data::new("scripts-quorum");
     let (_node, mut client, _) = start(&data, "--shards 16", &[]);
     client.ask("REJOIN.CONSISTENCY quorum");
     assert_eq!(eval(&mut client, "return redis.call('incr', '{a}2')", "1 {a}1"), ":1");
-    assert!(eval(&mut client, "return redis.call('incr', '{a}2')", "0").contains("pass the key in KEYS"));
+    assert_eq!(eval(&mut client, "return redis.call('incr', '{a}2')", "0"), ":2");
+    // A script that catches the error must not go on with a wrong picture.
+    let sum = "return redis.call('incrby', KEYS[1], tonumber(redis.pcall('get', '{a}2')) or 100)";
+    assert_eq!(eval(&mut client, sum, "1 {b}1"), ":2");
+    for effect in ["'incr', KEYS[1]", "'publish', 'news', 'x'"] {
+        let script = format!("redis.call({effect}) return redis.call('get', '{{a}}2')");
+        assert!(eval(&mut client, &script, "1 {b}1").contains("pass the key in KEYS"));
+    }
+    for request in ["MULTI", "INCR {b}1", "EVAL return(redis.call('get','{a}2')) 0"] {
+        client.ask(request);
+    }
+    assert!(client.ask("EXEC").contains("pass the key in KEYS"));
+    assert_eq!(client.ask("GET {b}1"), "4");
 }
 
 #[test]

@@ -83,7 +83,8 @@ impl Operation for Execution<'_> {
             }
     }
 
-    fn run(&mut self, db: &mut Db, _: &[usize]) -> bool {
+    fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
+        self.session.prepared = ShardList::from_slice(shards);
         // Only the writes of this request need a confirmation.
         let (before, earlier) = (self.reply.bytes.len(), std::mem::take(&mut self.session.has_written));
         let shares_quorums = self.session.shares_quorums(db, self.args);
@@ -91,6 +92,9 @@ impl Operation for Execution<'_> {
         let has_written = self.session.has_written;
         // Earlier writes of this iteration still need the disk.
         self.session.has_written |= earlier;
+        if !self.session.needed.is_empty() {
+            return false;
+        }
         // An error confirms nothing, so it need not wait for the other nodes. A request that blocks, or
         // removes in parts, is confirmed when it has its answer.
         let confirms =
@@ -202,6 +206,10 @@ impl Execution<'_> {
                 let args = if answer.is_empty() { owned(self.args) } else { Vec::new() };
                 self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer })));
             }
+            Ok(Progress::Done) if !self.session.needed.is_empty() => {
+                let shards = std::mem::take(&mut self.session.needed);
+                self.session.postpone(db, self.session.request(shards), owned(self.args));
+            }
             Ok(Progress::Done) => {
                 self.reply.bytes.extend(withheld);
                 if let Some(multi_shard) = self.session.multi_shard.take() {
@@ -220,8 +228,7 @@ impl Execution<'_> {
         };
         let mut request = self.session.request(smallvec![shard]);
         request.is_admitted = is_admitted;
-        self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer: Vec::new() })));
-        db.retry(self.session.ticket());
+        self.session.postpone(db, request, args);
         true
     }
 
@@ -307,6 +314,12 @@ impl Connections {
 }
 
 impl Session {
+    /// Lets a request enter the pipeline after those of other clients.
+    fn postpone(&mut self, db: &mut Db, request: Request, args: Vec<Vec<u8>>) {
+        self.step = Some(Step::Request(Box::new(Pending { request, args, answer: Vec::new() })));
+        db.retry(self.ticket());
+    }
+
     /// Begins the write quorum of a request that has ended late. Its answer begins at `before` in the reply,
     /// and is withheld meanwhile.
     pub(super) fn confirm(&mut self, db: &mut Db, shards: ShardList, reply: &mut Reply, before: usize) {

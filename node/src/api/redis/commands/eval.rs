@@ -1,10 +1,10 @@
 //! Commands that run [scripts](crate::api::redis::scripts), and the commands that scripts run.
 //!
 //! A script is one request, so other nodes receive its effects as one transaction. The pipeline has
-//! prepared only the keys that it declares. A script cannot wait, so any other key is made ready at once,
-//! or its command fails.
+//! prepared only the keys that it declares. A script cannot wait, so any other key is made ready at once.
+//! If that needs a further shard, a script without effects so far is dropped, and runs again. Otherwise its command fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{
@@ -46,6 +46,11 @@ pub(super) const COMMANDS: &[Command] = &[
 const NO_FUNCTIONS: &str = "ERR functions are not supported: use EVAL";
 const UNKNOWN: &str = "ERR Unknown Redis command called from script";
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that was not prepared for it: \
+    pass the key in KEYS, or give it the {tag} of one of them. A key of another database needs the tag";
+
+/// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
+const MAX_NEEDED_SHARDS: usize = 64;
 
 /// The commands about the connection or the server that a script may run.
 const ALLOWED: [&str; 11] = [
@@ -74,6 +79,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     call.session.is_in_transaction = true;
     // The limit for answers applies, since a script can repeat a value without an end.
     reply.is_vital = false;
+    let before = reply.bytes.len();
     let outcome = scripts.limited(timeout, was_in_transaction, |scripts, limits| {
         let hash = match given {
             Given::Source => scripts.add(args[1], false, limits)?,
@@ -81,7 +87,8 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
         };
         let (interpreter, script) = scripts.get(&hash).ok_or(NO_SCRIPT)?;
         call.session.script_deadline = Some(limits.deadline.clone());
-        let mut host = Host::new(call, keys, script.shebang, is_read_only)?;
+        let mut host = Host::new(call, script.shebang, is_read_only)?;
+        host.repeatable_at.take_if(|_| was_in_transaction);
         let run = &mut |args: &[&[u8]], to: &mut Reply| host.run(args, to);
         let outcome = interpreter.run(&script.compiled, [&names, rest], limits, run, &mut reply);
         if let (Err(error), Some(last)) = (&outcome, &host.last_error)
@@ -93,7 +100,11 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     });
     (call.session.is_in_transaction, call.session.script_deadline) = (was_in_transaction, None);
     (call.clients.scripts, *call.reply, call.session.database) = (scripts, reply, database);
-    outcome
+    if call.session.needed.is_empty() {
+        return outcome;
+    }
+    call.reply.discard(before);
+    Ok(())
 }
 
 impl Call<'_> {
@@ -144,8 +155,8 @@ fn timeout(call: &Call<'_>) -> Outcome<Duration> {
 /// Runs the commands of a script.
 struct Host<'a, 'b> {
     call: &'a mut Call<'b>,
-    /// The sorted shards in which the request has its quorums; `None` if it needs none.
-    confirmed: Option<Vec<usize>>,
+    /// The script may run again while the keys have this number of writes.
+    repeatable_at: Option<u64>,
     is_read_only: bool,
     /// True if a full node accepts all writes of the script.
     is_admitted: bool,
@@ -156,7 +167,7 @@ struct Host<'a, 'b> {
 }
 
 impl<'a, 'b> Host<'a, 'b> {
-    fn new(call: &'a mut Call<'b>, keys: Args<'_>, shebang: Option<Shebang>, is_ro: bool) -> Outcome<Self> {
+    fn new(call: &'a mut Call<'b>, shebang: Option<Shebang>, is_ro: bool) -> Outcome<Self> {
         // A script with a shebang declares its writes, and is refused as a whole.
         if let Some(Shebang { no_writes: false, allow_oom }) = shebang {
             if is_ro {
@@ -164,15 +175,10 @@ impl<'a, 'b> Host<'a, 'b> {
             }
             call.db.admit_write(!allow_oom)?;
         }
-        let sharding = call.db.keys.sharding();
-        let confirmed = (call.session.level != Consistency::One && sharding.count() > 1).then(|| {
-            let mut shards: Vec<usize> = keys.iter().map(|key| sharding.of(key)).collect();
-            shards.sort_unstable();
-            shards
-        });
+        let repeatable_at = Some(call.db.keys.writes());
         let is_read_only = is_ro || shebang.is_some_and(|shebang| shebang.no_writes);
         let is_admitted = shebang.is_some();
-        Ok(Host { call, confirmed, is_read_only, is_admitted, lease: Lease::default(), last_error: None })
+        Ok(Host { call, repeatable_at, is_read_only, is_admitted, lease: Lease::default(), last_error: None })
     }
 
     fn run(&mut self, args: Args<'_>, reply: &mut Reply) -> Outcome {
@@ -187,11 +193,16 @@ impl<'a, 'b> Host<'a, 'b> {
     }
 
     fn execute(&mut self, command: Option<&Command>, args: Args<'_>, reply: &mut Reply) -> Outcome {
+        // The script may have caught the error.
+        if !self.call.session.needed.is_empty() {
+            return Err(UNPREPARED.into());
+        }
         let command = command.ok_or(UNKNOWN)?;
         self.admit(command, args)?;
         let writes = self.call.db.keys.writes();
         with_keys(self.call.session.database, args, |args| {
             self.prepare(command, args)?;
+            self.repeatable_at.take_if(|_| command.has(Flags::PUBLISH));
             let Call { db, clients, session, .. } = &mut *self.call;
             db.stats.commands += 1;
             execute_admitted(&mut Call { db, clients, session, reply, args }, command)
@@ -260,17 +271,22 @@ impl<'a, 'b> Host<'a, 'b> {
 
     /// Makes the keys of a command ready, as the pipeline does for a request.
     fn prepare(&mut self, command: &Command, args: Args<'_>) -> Outcome {
-        let db = &mut *self.call.db;
+        let Call { db, session, .. } = &mut *self.call;
         super::finish_own_overwriting(db, command, args);
-        if !command.uses_data() || db.runs_inline(self.call.session.level) {
+        if !command.uses_data() || db.runs_inline(session.level) {
             return Ok(());
         }
         let shards = command.shards_of(db.keys.sharding(), args);
-        let is_confirmed = |all: &Vec<usize>| shards.iter().all(|shard| all.binary_search(shard).is_ok());
-        if !self.confirmed.as_ref().is_none_or(is_confirmed) || !db.touch(&shards) {
-            return Err("ERR Script attempted to access a key in a shard that was not prepared for it: \
-                pass the key in KEYS, or give it the {tag} of one of them. A key of another database needs the tag"
-                .into());
+        let has_quorums = session.level == Consistency::One
+            || db.keys.sharding().count() == 1
+            || shards.iter().all(|shard| session.prepared.binary_search(shard).is_ok());
+        if !has_quorums || !db.touch(&shards) {
+            let needed: BTreeSet<usize> = shards.iter().chain(&session.prepared).copied().collect();
+            let has_effect = self.repeatable_at != Some(db.keys.writes()) || db.keys.has_unfinished();
+            if !has_effect && (session.prepared.len() + 1..=MAX_NEEDED_SHARDS).contains(&needed.len()) {
+                session.needed = needed.into_iter().collect();
+            }
+            return Err(UNPREPARED.into());
         }
         match command.all_keys_of(args) {
             Some(keys) => keys.iter().for_each(|key| db.keys.make_readable(key)),

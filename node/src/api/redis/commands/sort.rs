@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::entry::{Blob, Entry, Field};
-use crate::keyspace::sharding::Sharding;
+use crate::keyspace::sharding::{Sharding, tag_of};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("sort", -2, ONE, |call| sort(call, true))
@@ -37,11 +37,13 @@ fn target(args: Args<'_>) -> Range<usize> {
 }
 
 fn shards(sharding: Sharding, args: Args<'_>) -> ShardList {
-    // The patterns after `BY` and `GET` stand for other keys.
-    if args[2..].iter().any(|word| word.contains(&b'*')) {
+    // The patterns after `BY` and `GET` stand for other keys. With a tag before the star, those are in one shard.
+    let prefixes =
+        args[2..].iter().filter_map(|word| Some(&word[..word.iter().position(|byte| *byte == b'*')?]));
+    if prefixes.clone().any(|prefix| tag_of(prefix).is_none()) {
         return sharding.all().collect();
     }
-    target(args).chain([1]).map(|at| sharding.of(args[at])).collect()
+    target(args).chain([1]).map(|at| args[at]).chain(prefixes).map(|key| sharding.of(key)).collect()
 }
 
 #[derive(Default)]
