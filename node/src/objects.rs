@@ -351,5 +351,5 @@ async fn result_of<R>(task: JoinHandle<R>) -> R {
 
 /// Returns false while the node may lack manifests that it has had, or that its other ones depend on.
 fn has_all_manifests(db: &Db) -> bool {
-    db.cluster.is_ready() && db.may_reset_all()
+    db.cluster.is_ready() && db.may_reset_all() && !db.cluster.may_have_gaps()
 }

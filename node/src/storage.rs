@@ -76,6 +76,8 @@ pub(crate) enum StorageError {
     UnreadableBackup(#[from] DecodeError),
     #[error("it has {0} shards, and --shards must be a multiple of that")]
     NoMultiple(Sharding),
+    #[error("it has buckets, which need linked nodes, and so at most {} shards", Sharding::MAX_LINKED)]
+    ObjectsNeedLinks,
     #[error("the documents: {0}")]
     Documents(#[from] rejoin_net::Error),
     #[error(transparent)]

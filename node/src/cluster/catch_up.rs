@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use self::roll_call::RollCall;
 use super::{Cluster, Event, Streams};
 use crate::keyspace::Keyspace;
+use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
 
 /// The longest time for which a request is held, in milliseconds.
@@ -187,8 +188,9 @@ impl Cluster {
         } else {
             self.is_ready() && streams.map_or(!self.peers.is_empty(), Streams::has_read_all)
         };
-        if is_settled && self.identity.was_unlinked != self.is_unlinked() {
-            self.identity.was_unlinked = self.is_unlinked();
+        let mode = (self.is_unlinked(), self.has_jetstream() && !self.is_unlinked());
+        if is_settled && (self.identity.was_unlinked, self.identity.has_read_engine) != mode {
+            (self.identity.was_unlinked, self.identity.has_read_engine) = mode;
             self.events.push_back(Event::IdentityChanged);
         }
     }
@@ -221,6 +223,16 @@ impl Cluster {
         self.events.push_back(Event::IdentityChanged);
         // Blocked clients may have been passed over, since they would reset a counter.
         keys.signal_all_ready();
+    }
+
+    /// Returns true if events from JetStream may be here without earlier ones that it has lost, and that a member has.
+    pub(crate) fn may_have_gaps(&self) -> bool {
+        let is_reached = |id: &NodeId| {
+            let mut links = self.links.all.values();
+            links
+                .any(|open| open.peer.id == *id && open.ahead_since.is_none() && open.answers(&self.liveness))
+        };
+        self.has_jetstream() && !self.members.keys().all(is_reached)
     }
 
     /// Returns true if some writes [would reset](Self::would_reset) their keys, and must wait.

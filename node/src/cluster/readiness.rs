@@ -3,6 +3,7 @@
 //! A starting node tries each other node once, and fetches the events that those report which
 //! answer. Later it becomes unready only if it lacks more events than it has: it has then joined
 //! another store. A restart does not end a join: the node then waits for a member. So does one that was salvaged.
+//! JetStream can take the place of that member.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use crate::cluster::{Cluster, Event, Streams};
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
+use crate::storage::identity::Identity;
 
 /// The time within which the hub of a peer is linked too, if it has one, in milliseconds.
 const HUB_TIMEOUT: u64 = 2_000;
@@ -97,7 +99,7 @@ impl Cluster {
 
     /// Returns true while this node lacks most of the data of a store that it joins.
     pub(crate) fn is_joining(&self) -> bool {
-        self.readiness.is_joining && !self.is_ready()
+        self.readiness.is_joining && !self.is_ready() || self.readiness.is_resuming
     }
 
     /// Returns true until this node has the writes that it has missed, as long as a peer can send them. A transfer
@@ -124,8 +126,10 @@ impl Cluster {
     }
 
     fn lacks_data_of_members(&self, keys: &Keyspace) -> bool {
-        // A node with JetStream finds the data there.
-        self.readiness.is_joining && !self.has_jetstream() && self.identity.knows_members(keys)
+        let Identity { was_unlinked, has_read_engine, .. } = self.identity;
+        let is_joining = self.readiness.is_joining && !has_read_engine && self.identity.knows_members(keys);
+        // A node without links reads each shard before it uses it. Once it has links, its peers may lack the same ones.
+        !self.is_unlinked() && (is_joining || was_unlinked && self.has_jetstream())
     }
 
     /// Handles the first versions that a peer has reported on a connection.
@@ -171,8 +175,9 @@ impl Cluster {
     /// Ends the start once all attempts to connect are over. It is called at each tick.
     pub(super) fn update_readiness(&mut self, keys: &Keyspace, streams: Option<&dyn Streams>) {
         self.update_targets(keys);
-        self.readiness.is_resuming =
-            (self.readiness.is_resuming || self.members.is_empty()) && self.lacks_data_of_members(keys);
+        self.readiness.is_resuming = (self.readiness.is_resuming || self.members.is_empty())
+            && self.lacks_data_of_members(keys)
+            && !streams.is_some_and(Streams::has_read_all);
         if !self.readiness.has_started {
             let has_reports = self.links.all.values().all(|open| open.has_reported);
             let is_reading = streams.is_some_and(Streams::is_reading_all);

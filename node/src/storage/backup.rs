@@ -31,7 +31,6 @@ use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::Keys;
-use crate::keyspace::members::HAS_JETSTREAM;
 use crate::keyspace::objects::named_chunks;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
@@ -135,7 +134,7 @@ pub(crate) fn lacks_data(data: &Path) -> Result<bool, StorageError> {
     if identity.was_unlinked {
         return Ok(disk.shards().count() < keys.sharding().count());
     }
-    Ok(identity.is_joining && identity.knows_members(&keys) && keys.cluster().get(HAS_JETSTREAM).is_none())
+    Ok(identity.is_joining && !identity.has_read_engine && identity.knows_members(&keys))
 }
 
 /// Writes a backup from the data directory of a stopped node, with the head and the keys of its strong keyspace.
@@ -184,7 +183,14 @@ pub(crate) fn restore(
     // A damaged backup must leave the directory as it is, so all of it is read first.
     {
         let (contents, mut parts) = parts(&mut input)?;
-        (0..=contents.sharding.count()).try_for_each(|_| read_state(&mut parts).map(drop))?;
+        let is_unlinked =
+            wanted.is_some_and(|wanted| wanted.count() > Sharding::MAX_LINKED.max(contents.sharding.count()));
+        for _ in 0..=contents.sharding.count() {
+            let state = read_state(&mut parts)?;
+            if is_unlinked && Database::OBJECTS.entries(&state, None).len() > 0 {
+                return Err(StorageError::ObjectsNeedLinks);
+            }
+        }
         parts.try_for_each(|part| part.map(drop))?;
     }
     input.rewind()?;

@@ -48,6 +48,9 @@ pub(crate) struct Identity {
     /// True from the first use of JetStream without links until the node has all shards again.
     #[serde(default)]
     pub(crate) was_unlinked: bool,
+    /// True once the node has read all shards from JetStream, until it loses some.
+    #[serde(default)]
+    pub(crate) has_read_engine: bool,
     pub(crate) fork: Option<Fork>,
     /// The data directory, if there is one.
     #[serde(skip)]
@@ -126,6 +129,7 @@ impl Identity {
             is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
             lacks_chunks: stored.as_ref().is_none_or(|stored| stored.is_joining || stored.lacks_chunks),
             was_unlinked: stored.as_ref().is_some_and(|stored| stored.was_unlinked),
+            has_read_engine: stored.as_ref().is_some_and(|stored| stored.has_read_engine),
             fork: stored.as_ref().and_then(|stored| stored.fork.clone()),
             original,
             has_moved,
@@ -149,6 +153,7 @@ impl Identity {
         let copy = Identity::read(data)?.map(|identity| Identity {
             place: String::new(),
             is_joining: true,
+            has_read_engine: false,
             ..identity
         });
         Ok(copy.map_or(Ok(()), |copy| copy.store(data))?)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::common::s3::{KEYS, S3, chunk_files, content};
 use crate::common::{Data, Node, Redis, free_ports, url, with_redis};
 use crate::sandbox::eventually;
 
@@ -311,6 +312,61 @@ fn the_status_fails_until_the_engine_has_answered() {
     let (node, _) = engine.node();
     let status = rejoin(&["status", &url(node.port)]);
     assert_eq!(status.status.code(), Some(1), "{status:?}");
+}
+
+#[test]
+fn a_node_that_takes_all_shards_is_not_ready_without_the_engine_or_a_member() {
+    let (mut engine, [port, absent]) = (Engine::start("all-shards"), free_ports());
+    let options = ["--nats".into(), engine.url()];
+    let node = Node::start_with(&engine.data, port, &[], &options);
+    node.put("name", "1");
+    publish(&node);
+    drop(node);
+    engine.process.kill().unwrap();
+    let node = Node::start_with(&engine.data, port, &[absent], &options);
+    node.expect_that("/v1/status", |status| status.contains("\"awaits_member\": true"));
+    assert_eq!(["/health/ready", "/v1/backup"].map(|path| node.ask("GET", path, "", "").0), [503; 2]);
+}
+
+#[test]
+fn the_engine_does_not_stand_in_for_the_chunks_of_a_member() {
+    let (engine, [a, b, s3]) = (Engine::start("chunks"), free_ports());
+    std::fs::write(engine.data.at("key"), KEYS).unwrap();
+    let options = [
+        "--nats",
+        &engine.url(),
+        "--shards",
+        "1",
+        "--s3",
+        &s3.to_string(),
+        "--s3-key",
+        &engine.data.at("key"),
+    ];
+    let options = options.map(String::from);
+    let one = Node::start_with(&engine.data, a, &[b], &options);
+    let two = Node::start_with(&engine.data, b, &[a], &options[..4]);
+    one.expect_that("/v1/status", |status| status.contains("\"lacks\": 0"));
+    assert!(rejoin(&["status", &url(a), "--wait", "60"]).status.success());
+    drop(two);
+    for (request, body) in [("PUT /shop", Vec::new()), ("PUT /shop/film", content(1, 10_000))] {
+        assert_eq!(S3(([127, 0, 0, 1], s3).into()).ask(request, &[], &body).unwrap().status, 200);
+    }
+    publish(&one);
+    assert_eq!(rejoin(&["status", &url(a), "--wait", "2"]).status.code(), Some(1));
+
+    // The node loses its keys, and the chunk has no manifest until the engine or a member brings that back.
+    drop(one);
+    let directory = engine.data.at(&a.to_string());
+    let files = std::fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
+    for log in files.filter(|path| path.extension().is_some_and(|it| it == "log")) {
+        std::fs::write(log, "damaged").unwrap();
+    }
+    rejoin(&["salvage", &directory]);
+    let options =
+        options.map(|option| if option == engine.url() { "nats://127.0.0.1:1".into() } else { option });
+    let one = Node::start_with(&engine.data, a, &[b], &options);
+    std::thread::sleep(Duration::from_secs(5));
+    assert_eq!((one.ask("GET", "/health/ready", "", "").0, chunk_files(&directory).len()), (503, 1));
 }
 
 #[test]

@@ -607,6 +607,8 @@ fn a_backup_has_the_chunks() {
         new.start(&[], "one");
         assert!(new.ok("GET /shop/a", b"").body == large);
     }
+    let (status, printed) = rejoin(&["restore", &place.at("running"), &place.at("many"), "--shards", "256"]);
+    assert!(status == 2 && printed.contains("at most 128 shards"), "{printed}");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::storage::damage;
 /// the lost writes from them. Writes that no other node has are gone, including sales from bounded
 /// counters. For a node without others, a backup may be the better choice.
 ///
-/// A former member is not ready before it has reached another one. If none is left, retire them. If
+/// A former member is not ready before it has reached another one, or NATS. If none is left, retire them. If
 /// it no longer knows them, back up its directory, and restore that with --alone.
 ///
 /// Exit status: 0 if the node can start, else 2.

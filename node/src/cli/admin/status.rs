@@ -164,9 +164,10 @@ fn ask(nodes: &[Address], client: &Client) -> Found {
         };
         // With several addresses, the user has chosen the nodes.
         if let ([_], Ok(report)) = (nodes, &report) {
-            // The members of another region may be out of reach forever.
-            let near =
-                report.peers.iter().filter(|peer| peer.lacks.is_some() || !report.has_working_engine());
+            // The members of another region may be out of reach forever. But the engine has no chunks.
+            let has_chunks = report.objects.is_some_and(|objects| objects.chunks > 0);
+            let is_relayed = report.has_working_engine() && !has_chunks;
+            let near = report.peers.iter().filter(|peer| peer.lacks.is_some() || !is_relayed);
             next.extend(near.filter_map(|peer| peer.node.parse().ok()));
         }
         found.insert(name, report);
