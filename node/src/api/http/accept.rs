@@ -38,9 +38,11 @@ pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
 const MAX_SPARE_CONNECTIONS: u64 = 64;
 const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for the head of a request, for an idle connection, and for a client that does not
-/// read its answer.
+/// The timeout for a TLS handshake, and for a client that does not read its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the head of the next request, as in nginx. A request that meets the close is lost, so it is longer
+/// than the idle time of load balancers, and not a time for which programs like to sleep.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// The maximum number of connections that [`linger`], and the silence that ends that.
 const MAX_LINGERING: u64 = 256;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -137,9 +139,9 @@ pub(crate) async fn serve(
                 let Some(tls) = tls else {
                     return answer(stream, routes, is_spare, &visitor).await;
                 };
-                // The handshake has the same timeout. Otherwise a client that sends nothing would
+                // The handshake has a timeout too. Otherwise a client that sends nothing would
                 // keep its place.
-                if let Ok(Ok(stream)) = timeout(max_wait(is_spare), begin(stream, &tls)).await {
+                if let Ok(Ok(stream)) = timeout(max_wait(is_spare, TIMEOUT), begin(stream, &tls)).await {
                     answer(stream, routes, is_spare, &visitor).await;
                 }
             };
@@ -149,8 +151,8 @@ pub(crate) async fn serve(
     }
 }
 
-fn max_wait(is_spare: bool) -> Duration {
-    if is_spare { SPARE_TIMEOUT } else { TIMEOUT }
+fn max_wait(is_spare: bool, usual: Duration) -> Duration {
+    if is_spare { SPARE_TIMEOUT } else { usual }
 }
 
 /// Answers the requests of a connection.
@@ -166,7 +168,10 @@ async fn answer(
         routes(request.map(Body::new), &about).map(Ok::<_, Infallible>)
     });
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(max_wait(is_spare)).keep_alive(!is_spare);
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(max_wait(is_spare, IDLE_TIMEOUT))
+        .keep_alive(!is_spare);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     // A node that is stopping still takes the calls of Raft, and does not wait for their connections.
     let mut stop = Some(STOPPING.subscribe()).filter(|stop| !*stop.borrow());
