@@ -177,7 +177,8 @@ impl Memory<'_> {
             return Err(OpenError::Timeout);
         }
         if wait.since.elapsed() > MAX_WAIT {
-            return Err(OpenError::Congested);
+            let has_had_turn = wait.shards.iter().all(|shard| self.cache.phase(*shard).is_some());
+            return Err(if has_had_turn { OpenError::Timeout } else { OpenError::Congested });
         }
         if self.is_blocked {
             return Ok(None);

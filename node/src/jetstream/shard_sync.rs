@@ -25,14 +25,15 @@ use futures_util::stream::iter;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use rejoin::codec::{Codec, Columns, Limits};
 use rejoin::{Causal, Delta, Lattice, Replica, Version};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::fragments::{Reassembly, split};
 use super::snapshots::Buffer;
 use super::stream::{
-    Delivery, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, StreamError, Subject,
+    Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
+    StreamError, Subject,
 };
 use crate::keyspace::entry::Keys;
 
@@ -49,6 +50,8 @@ const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 2_000 };
 /// A delta takes as many events again for each such time that the one before has needed. Distant servers would otherwise
 /// fall behind the writers.
 const DELTA_INTERVAL: Duration = Duration::from_millis(20);
+/// The time between two reads of the log while a snapshot is written.
+const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 8;
 /// The time within which all servers know of a new subscription.
@@ -99,6 +102,28 @@ type Deltas<D> = Box<dyn Iterator<Item = Delta<D>> + Send>;
 
 pub(super) fn deltas_since<D: Content>(replica: &Replica<D>, held: &Version) -> Option<Deltas<D>> {
     Some(Box::new(replica.deltas_since(held, MAX_DELTA_EVENTS)?))
+}
+
+/// Copies the deltas after a version from the log as they are written, up to some bytes. The log is short, and if it
+/// dropped them during a snapshot, they would take the next one.
+async fn collect_deltas<L: Local>(
+    local: &L,
+    mut version: Version,
+    max_bytes: u64,
+    sender: mpsc::UnboundedSender<Deltas<L::Data>>,
+) -> Result {
+    let mut first = None;
+    loop {
+        sleep(COLLECT_INTERVAL).await;
+        let read = local.stored(move |replica| {
+            Some((deltas_since(replica, &version)?, replica.version().clone(), replica.logged_bytes()))
+        });
+        let Some((deltas, reached, bytes)) = read.await? else { return Ok(()) };
+        if sender.send(deltas).is_err() || bytes.saturating_sub(*first.get_or_insert(bytes)) > max_bytes {
+            return Ok(());
+        }
+        version = reached;
+    }
 }
 
 /// Joins a snapshot in one step. Decoding takes some milliseconds, so it is not left to the event loop.
@@ -641,11 +666,34 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         Ok(true)
     }
 
-    /// Writes a snapshot. Only an audit may do so (rule 6).
+    /// Writes a snapshot, and then the deltas of that time. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
+        let snapshot = L::Data::snapshot(self.local, self.held.clone()).await?;
+        let (version, (sender, mut later)) = (snapshot.version.clone(), mpsc::unbounded_channel());
+        // Beyond that size, another snapshot is shorter.
+        let max_bytes = self.pointer.as_ref().map_or(0, |it| it.size).max(MAX_BUFFERED_BYTES as u64);
+        let collect = collect_deltas(self.local, version.clone(), max_bytes, sender);
+        let send = async {
+            self.upload(snapshot).await?;
+            // If another node's snapshot has won, these deltas may depend on events that the stream lacks.
+            let mut is_done = !self.held.covers(&version);
+            while !is_done && !later.is_empty() {
+                let collected: Vec<_> = std::iter::from_fn(|| later.try_recv().ok()).collect();
+                is_done = !self.append_all(Some(Box::new(collected.into_iter().flatten()))).await?;
+                let held = self.held.clone();
+                is_done |= self.local.merge(move |replica| replica.reaches(&held)).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            outcome = send => outcome,
+            Err(problem) = collect => Err(problem),
+        }
+    }
+
+    async fn upload(&mut self, Snapshot { mut bytes, version, deltas }: Snapshot<'_, L::Data>) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let Snapshot { mut bytes, version, deltas } =
-            L::Data::snapshot(self.local, self.held.clone()).await?;
         bytes.fill().await?;
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;

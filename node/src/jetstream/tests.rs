@@ -6,6 +6,7 @@ mod store;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rejoin::replica::LogBounds;
 use rejoin::{Codec, Replica};
 use tokio::time::{Instant, sleep};
 
@@ -320,6 +321,23 @@ fn a_shard_that_is_larger_than_the_buffer_is_saved_and_read_as_it_goes() {
         within(10 * SECOND, || servers.version(0).covers(oslo.replica.borrow().version())).await;
         let lima = fresh(servers).await;
         assert!(lima.replica.borrow().state() == oslo.replica.borrow().state());
+    });
+}
+
+#[test]
+fn the_writes_during_a_slow_snapshot_take_no_further_one() {
+    simulate(async |servers| {
+        let (node, oslo) = following(servers, RARELY).await;
+        oslo.replica.borrow_mut().keep_log(LogBounds { entries: 4, ..LogBounds::default() });
+        node.connection.line().stalled = Some(Operation::Append);
+        write(&oslo, "large", MAX_MESSAGE_BYTES).await;
+        for n in 0..20 {
+            write(&oslo, &n.to_string(), 1).await;
+        }
+        node.connection.line().stalled = None;
+        sleep(SECOND).await;
+        assert_eq!(servers.state().messages(0, Subject::Pointer).count(), 1);
+        assert_eq!(keys(&*fresh(servers).await).len(), 21);
     });
 }
 
