@@ -20,12 +20,14 @@
 //! breaker      finds a stream, and notices when it fails or was replaced
 //! shard_sync   a task that keeps one open shard in step with its stream
 //! snapshots    snapshots that are written and joined in slices
+//! buffer       reads the bytes of a snapshot ahead
 //! fragments    deltas that take several messages
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
 //! ```
 
 pub(crate) mod breaker;
+mod buffer;
 mod fragments;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;

@@ -29,8 +29,8 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
+use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
-use super::snapshots::Buffer;
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
     StreamError, Subject,

@@ -1,85 +1,31 @@
 //! The snapshots of keys. A snapshot is a row of [slices](crate::keyspace::slices), each after its length. The event loop
 //! writes or stages one of them at a time, and only a [`Buffer`] lies between it and the stream.
 
-use std::collections::VecDeque;
-use std::io::Read;
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::stream::{LocalBoxStream, try_unfold};
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::stream::try_unfold;
 use rejoin::{Causal, Replica, Version};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 
+use super::buffer::Buffer;
 use super::shard_sync::{Content, Local, Snapshot, deltas_since, join_at_once};
-use super::stream::{MAX_BUFFERED_BYTES, Result, StreamError};
+use super::stream::{Result, StreamError};
 use crate::keyspace::entry::Keys;
 
 /// The pause while a copy has other work.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The longest time between two slices of an own snapshot. A replica gives up one that makes no progress.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The largest snapshot that an empty replica joins in one step, in bytes. Slices would be decoded in the event loop.
 const MAX_WHOLE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// The bytes of the length of a slice.
 const PREFIX_BYTES: usize = size_of::<u32>();
 
-/// Reads the bytes of a snapshot ahead.
-pub(crate) struct Buffer<'a> {
-    source: LocalBoxStream<'a, Result<Vec<u8>>>,
-    bytes: VecDeque<u8>,
-    read_at: Instant,
-}
-
-impl<'a> Buffer<'a> {
-    pub(super) fn new(source: impl Stream<Item = Result<Vec<u8>>> + 'a) -> Self {
-        Buffer { source: source.fuse().boxed_local(), bytes: VecDeque::new(), read_at: Instant::now() }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    pub(super) async fn fill(&mut self) -> Result {
-        self.fill_to(MAX_BUFFERED_BYTES).await
-    }
-
-    /// Waits for a transmission. If that is slow, it reads on meanwhile, also beyond its usual size.
-    pub(super) async fn keep_alive<T>(&mut self, transmission: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut transmission = pin!(transmission);
-        loop {
-            match timeout_at(self.read_at + KEEP_ALIVE, &mut transmission).await {
-                Ok(outcome) => return outcome,
-                Err(_) => self.fill_to(self.len() + 1).await?,
-            }
-        }
-    }
-
-    /// Reads until it has a number of bytes, or all.
-    pub(super) async fn fill_to(&mut self, len: usize) -> Result {
-        while self.bytes.len() < len {
-            self.read_at = Instant::now();
-            let Some(bytes) = self.source.try_next().await? else { break };
-            self.bytes.extend(bytes);
-        }
-        Ok(())
-    }
-
-    /// Takes up to `len` of the bytes that it has.
-    pub(super) fn take(&mut self, len: usize) -> Vec<u8> {
-        let mut taken = vec![0; len.min(self.bytes.len())];
-        self.bytes.read_exact(&mut taken).expect("the buffer has that many");
-        taken
-    }
-
-    /// Returns `None` at the end, and if the slice is cut off.
-    async fn next_slice(&mut self) -> Result<Option<Vec<u8>>> {
-        self.fill_to(PREFIX_BYTES).await?;
-        let Ok(prefix) = self.take(PREFIX_BYTES).try_into() else { return Ok(None) };
-        let len = u32::from_le_bytes(prefix) as usize;
-        self.fill_to(len).await?;
-        Ok((self.len() >= len).then(|| self.take(len)))
-    }
+/// Returns `None` at the end, and if the slice is cut off.
+async fn read_slice(bytes: &mut Buffer<'_>) -> Result<Option<Vec<u8>>> {
+    bytes.fill_to(PREFIX_BYTES).await?;
+    let Ok(prefix) = bytes.take(PREFIX_BYTES).try_into() else { return Ok(None) };
+    let len = u32::from_le_bytes(prefix) as usize;
+    bytes.fill_to(len).await?;
+    Ok((bytes.len() >= len).then(|| bytes.take(len)))
 }
 
 pub(super) fn with_length(slice: &[u8]) -> Vec<u8> {
@@ -133,7 +79,7 @@ impl Content for Keys {
             }
         };
         while !join.is_over()
-            && let Some(slice) = bytes.next_slice().await?
+            && let Some(slice) = read_slice(&mut bytes).await?
         {
             let version = version.clone();
             // A snapshot with another version must be dropped before the copy joins it.
