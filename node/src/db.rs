@@ -39,6 +39,7 @@ pub(crate) mod waits;
 mod watchers;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use rejoin::persist::folder::FolderError;
@@ -92,6 +93,8 @@ pub(crate) struct Node {
     pub(crate) consistency: Consistency,
     /// The time of the start, in milliseconds since the Unix epoch.
     pub(crate) begun: u64,
+    /// The limit for the memory of the process, in bytes, or 0. The eventual keys set it, and the strong ones follow.
+    pub(crate) memory_limit: Arc<AtomicU64>,
     /// Asks the process to stop, as a signal does.
     pub(crate) shutdown: Arc<Notify>,
     /// Wakes the task that connects to other nodes. Polling would double the CPU time of an idle node.
@@ -190,8 +193,10 @@ impl Db {
         self.keys.set_subscribers(self.notified_clients());
         self.keys.changes_mut().set_memory_limit(self.memory.limit());
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
-        self.limit_memory(self.memory.limit());
-        self.keys.bound_buffers(self.memory.limit(), self.memory.heap.largest_write);
+        self.check_memory();
+        if !self.is_strong() {
+            self.keys.bound_buffers(self.memory.limit(), self.memory.heap.largest_write);
+        }
         self.keys.work(after, true);
         self.keys.pack_some();
         self.waits.wake_held();

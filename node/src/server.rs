@@ -317,13 +317,14 @@ pub(crate) fn open(
         discovers: !options.no_discovery,
         consistency: options.consistency,
         begun: clock(),
+        memory_limit: Arc::new(memory.unwrap_or(0).into()),
         shutdown: Arc::default(),
         attempt_due: Arc::default(),
     };
     let shutdown = node.shutdown.clone();
     let (begun, stored) = (Instant::now(), Stored::read(&data)?);
     let refusal = if is_lazy { Some(Error::NeedsLinks) } else { stored.refusal() };
-    let mut committed = Db::committed(node.clone(), memory, refusal);
+    let mut committed = Db::committed(node.clone(), refusal);
     for keys in [&mut keys, &mut committed.keys] {
         keys.set_notified_classes(options.notify_keyspace_events.0.clone());
     }

@@ -248,6 +248,13 @@ impl Memory {
 impl Db {
     /// Sets the limit for memory. Beyond it, keys are evicted, or writes that need more are refused.
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
+        self.node.memory_limit.store(limit.unwrap_or(0), Relaxed);
+        self.check_memory();
+    }
+
+    /// Measures the memory, and compares it with the present limit of the process.
+    pub(super) fn check_memory(&mut self) {
+        let limit = Some(self.node.memory_limit.load(Relaxed)).filter(|limit| *limit > 0);
         if std::mem::replace(&mut self.memory.limit, limit) != limit {
             (self.memory.heap, self.memory.inherited) = (HeapBudget::default(), u64::MAX);
             self.memory.fragmentation = Fragmentation::default();

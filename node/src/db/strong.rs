@@ -65,8 +65,6 @@ pub(crate) struct Strong {
     voters: usize,
     requests: Requests,
     draft: Option<Box<Draft>>,
-    /// The limit for the memory of the process. Only the leader checks it.
-    memory: Option<u64>,
 }
 
 /// The reason why a node has stopped serving the strong keyspace. It never skips an entry.
@@ -76,10 +74,10 @@ struct BadEntry(u64, String);
 
 impl Db {
     /// Returns the empty committed keys of a node.
-    pub(crate) fn committed(node: Node, memory: Option<u64>, refusal: Option<Error>) -> Self {
+    pub(crate) fn committed(node: Node, refusal: Option<Error>) -> Self {
         let (head, next_index, heard_at, route, voters, draft) = Default::default();
         let requests = Requests::new();
-        let strong = Strong { refusal, head, next_index, heard_at, route, voters, requests, draft, memory };
+        let strong = Strong { refusal, head, next_index, heard_at, route, voters, requests, draft };
         Db::in_role(Role::Committed(Box::new(strong)), Replica::new(), node)
     }
 
@@ -87,6 +85,7 @@ impl Db {
         let keys = Keyspace::sequential();
         let mut db = Db { role, ..Db::new(Disk::none(), keys, None, Settings::default(), node) };
         db.keys.replace_all(replica);
+        db.check_memory();
         db
     }
 
@@ -259,7 +258,6 @@ impl Db {
         let (strong, (sender, records)) = (self.role.strong(), unbounded_channel());
         if (strong.head.epoch, strong.head.number) == (epoch, 0) {
             let mut db = Db::in_role(Role::Draft(Vec::new()), self.keys.replica(0).fork(), self.node.clone());
-            db.limit_memory(strong.memory);
             db.keys.set_notified_classes(EventClasses::all().0);
             db.cluster.fork_subscribers(&self.cluster);
             strong.draft = Some(Box::new(Draft::new(db, strong.head, self.cluster.uptime(), sender)));

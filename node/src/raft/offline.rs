@@ -35,7 +35,7 @@ pub(crate) fn read(data: &Path) -> io::Result<Option<(Vec<u8>, Replica<Keys>)>> 
         return Ok(Some((encode(&head), Replica::over(state))));
     }
     let mut next = decode::<Position>(&position).map_err(io::Error::other)?.last_log_id.next_index();
-    let mut db = Db::committed(Node::default(), None, None);
+    let mut db = Db::committed(Node::default(), None);
     db.install(next, head, state);
     let log = open()?;
     // A gap would follow a snapshot that had just arrived.

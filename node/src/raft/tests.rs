@@ -30,7 +30,7 @@ struct Stores;
 impl StoreBuilder<Types, Log, Machine, Directory> for Stores {
     async fn build(&self) -> Result<(Directory, Log, Machine), StorageError<Types>> {
         let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
-        let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
+        let db = Db::committed(Node::default(), Some(crate::error::Error::NoGroup));
         let (handle, _) =
             event_loop::start(event_loop::LoopThread::spawn("test").unwrap(), db, Instant::now(), None, tls)
                 .unwrap();
@@ -83,7 +83,7 @@ async fn a_restart_finds_the_vote_and_the_entries_that_were_neither_purged_nor_t
 #[tokio::test]
 async fn a_call_for_the_same_id_in_another_group_is_refused() {
     let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
-    let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
+    let db = Db::committed(Node::default(), Some(crate::error::Error::NoGroup));
     let (handle, _) = event_loop::start(
         event_loop::LoopThread::spawn("test").unwrap(),
         db,

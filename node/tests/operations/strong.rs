@@ -507,6 +507,55 @@ fn a_message_does_not_overtake_an_unconfirmed_subscription() {
 }
 
 #[test]
+fn an_entry_does_not_overtake_a_reader_of_new_entries() {
+    let store = Store::new("early-entries", 1);
+    let (mut reader, mut writer) = (store.client(0), store.client(0));
+    for n in 1..=20 {
+        reader.send("XREAD BLOCK 5000 STREAMS s $");
+        // The node has read that request once it has answered a later one.
+        writer.ask("PING");
+        writer.ask(&format!("XADD s {n} a b"));
+        assert_eq!(reader.answer(), format!("[[s [[{n}-0 [a b]]]]]"));
+    }
+    assert_eq!(reader.ask("XREAD BLOCK 0 STREAMS s idle 19 $"), "[[s [[20-0 [a b]]]]]");
+}
+
+#[test]
+fn each_script_that_only_reads_has_its_own_timeout() {
+    let store = Store::new("reading-scripts", 1);
+    // It takes a fifth of the timeout.
+    let script = "local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end \
+        local later = now() + 4e5 repeat until now() >= later return 1";
+    let request = format!("EVAL_RO \"{script}\" 0\r\n");
+    let mut clients: Vec<Redis> = (0..8).map(|_| store.client(0)).collect();
+    clients.iter_mut().for_each(|client| client.0.get_mut().write_all(request.as_bytes()).unwrap());
+    clients.iter_mut().for_each(|client| assert_eq!(client.answer(), ":1"));
+    clients[0].0.get_mut().write_all(request.repeat(7).as_bytes()).unwrap();
+    (0..7).for_each(|_| assert_eq!(clients[0].answer(), ":1"));
+}
+
+#[test]
+fn a_watch_that_was_refused_still_guards_its_transaction() {
+    let store = Store::unfounded("refused-watch", 1);
+    let (mut client, mut other) = (store.client(0), store.client(0));
+    assert!(client.ask("WATCH n").starts_with('-'));
+    run(&["strong", "init", &store.url(0)]);
+    expect(&mut other, "SET n 99 -> +OK");
+    expect(&mut client, "MULTI -> +OK \n SET n 1 -> +QUEUED \n EXEC -> *-1 \n GET n -> 99");
+}
+
+#[test]
+fn the_limit_for_memory_follows_the_other_port() {
+    let store = Store::new("maxmemory", 1);
+    let (mut strong, mut eventual) = (store.client(0), Redis::connect(store.ports[0][1]));
+    for (limit, answer) in [(1, "-OOM"), (0, "+OK")] {
+        eventual.ask(&format!("CONFIG SET maxmemory {limit}"));
+        until(|| strong.ask("SET a 1").starts_with(answer).then_some(()));
+        assert_eq!(strong.ask("CONFIG GET maxmemory"), format!("[maxmemory {limit}]"));
+    }
+}
+
+#[test]
 fn a_node_that_catches_up_delivers_no_message_from_before_a_subscription() {
     let mut store = Store::new("old-messages", 3);
     let [leader, one, other] = store.roles();

@@ -12,6 +12,7 @@ use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
+use crate::db::proposal::Answer;
 use crate::db::request::{Operation, Progress, Request, ShardList};
 use crate::db::waits::Wake;
 use crate::error::Error;
@@ -72,15 +73,7 @@ impl Operation for Execution<'_> {
     }
 
     fn must_yield(&self) -> bool {
-        let is_script = |name: &[u8]| find(name).is_some_and(|command| command.has(Flags::SCRIPT));
-        self.clients.scripts.must_yield()
-            && match &self.session.transaction {
-                Some(all) => {
-                    find(self.args[0]).is_some_and(|command| command.has(Flags::EXEC))
-                        && all.requests.iter().any(|request| is_script(&request[0]))
-                }
-                None => is_script(self.args[0]),
-            }
+        self.clients.scripts.must_yield() && self.session.runs_script(self.args[0])
     }
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
@@ -290,7 +283,9 @@ impl Connections {
                     }
                 }
                 (Some(Step::Confirm), Wake::Quorum(outcome)) => session.handle_confirmation(outcome, reply),
-                (Some(Step::Strong(proposed)), Wake::Decided(decided)) => {
+                (Some(Step::Strong(proposed)), wake @ (Wake::Decided(_) | Wake::Retry)) => {
+                    // Only a read that has made way for other clients is retried.
+                    let decided = if let Wake::Decided(decided) = wake { decided } else { Ok(Answer::Read) };
                     db.stats.slow.begin();
                     let (clients, args) = (&mut self.clients, &borrowed(&proposed.args));
                     Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
@@ -314,6 +309,15 @@ impl Connections {
 }
 
 impl Session {
+    /// Returns true if a command would run a script now.
+    pub(super) fn runs_script(&self, name: &[u8]) -> bool {
+        let has = |name: &[u8], flag| find(name).is_some_and(|command| command.has(flag));
+        match &self.transaction {
+            Some(all) => has(name, Flags::EXEC) && all.requests.iter().any(|it| has(&it[0], Flags::SCRIPT)),
+            None => has(name, Flags::SCRIPT),
+        }
+    }
+
     /// Lets a request enter the pipeline after those of other clients.
     fn postpone(&mut self, db: &mut Db, request: Request, args: Vec<Vec<u8>>) {
         self.step = Some(Step::Request(Box::new(Pending { request, args, answer: Vec::new() })));

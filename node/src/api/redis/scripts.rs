@@ -93,7 +93,7 @@ impl Scripts {
             None => Deadline::after(timeout),
             // The scripts of a transaction share the timeout.
             Some(shared) if is_queued => shared,
-            // Only reads of strong keys do not wait for the next iteration.
+            // Only `SCRIPT LOAD` on the strong port does not wait for the next iteration.
             Some(_) => Deadline::after(timeout.saturating_sub(self.spent).max(TIME_SLICE)),
         };
         // The other half is for the answers of its commands, and its own.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::client::{Clients, Proposed, Session, Silence, Step, Transaction};
-use super::commands::{self, Args, Call, Command, Flags, Outcome, find};
+use super::commands::{self, Args, Call, Command, Flags, Outcome, awaits_new_entries, find};
 use super::error::ErrorReply;
 use super::parser::{Reader, borrowed, owned};
 use super::reply::Reply;
@@ -38,6 +38,8 @@ enum Executed {
     Replied(Blob, u8, usize),
     /// With the request to repeat, its keys, and its timeout in milliseconds.
     Blocked(Vec<Blob>, Vec<Blob>, u64),
+    /// A read need not wait. Its node executes it, which keeps the answer out of the log.
+    Ready,
 }
 
 fn blobs<T: AsRef<[u8]>>(args: &[T]) -> Vec<Blob> {
@@ -122,23 +124,34 @@ impl Call<'_> {
             }
             (Some(command), None) if self.session.would_lose_item(command) => return commands::run(self),
             (Some(command), None) if has_effect(command) => self.write().map(Some),
+            // A read runs after later writes of its entry, so `$` would skip what they add.
+            (Some(command), None) if command.has(Flags::AWAITS_STREAM) && awaits_new_entries(self.args) => {
+                self.write().map(Some)
+            }
             (Some(command), None) if command.uses_keys() || subscribes(command) => Ok(None),
             _ => return commands::run(self),
         };
         // The request had arrived when an earlier one was sent, whose entry is applied.
-        if self.session.is_current && matches!(write, Ok(None)) {
+        if self.session.is_current && matches!(write, Ok(None)) && !self.must_yield() {
             return commands::run(self);
         }
         match write.map(|write| self.db.submit(self.session.ticket(), write, deadline)) {
             Ok(Ok(())) => {
                 self.session.is_current = true;
-                self.session.step =
-                    Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
+                self.wait_for_log(deadline);
             }
             Ok(Err(Error::EntryTooLarge)) => self.split_batch(),
             Ok(Err(error)) => self.refuse(&error.into()),
             Err(error) => self.refuse(&error),
         }
+    }
+
+    fn wait_for_log(&mut self, deadline: u64) {
+        self.session.step = Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
+    }
+
+    fn must_yield(&self) -> bool {
+        self.clients.scripts.must_yield() && self.session.runs_script(self.args[0])
     }
 
     /// Sends the writes of a batch that was too large one by one. Nothing was done, and each may fit alone.
@@ -184,6 +197,10 @@ impl Call<'_> {
     /// Continues a request whose wait for the log has ended.
     pub(super) fn end_strong(&mut self, decided: Result<Answer, Error>, deadline: u64) {
         match decided {
+            Ok(Answer::Read) if self.must_yield() => {
+                self.db.retry(self.session.ticket());
+                self.wait_for_log(deadline);
+            }
             Ok(Answer::Read) => commands::run(self),
             Ok(Answer::Stale) => self.propose(deadline),
             Ok(Answer::Done(answer)) => match decode(&answer).ok().flatten() {
@@ -212,11 +229,16 @@ impl Call<'_> {
                 self.reply.is_vital = false;
             }
             Executed::Blocked(args, keys, timeout) => {
+                // A write is counted when the leader has its answer, but a read continues here.
+                if !self.session.command.is_some_and(has_effect) {
+                    self.count_executed();
+                }
                 let deadline = self.db.keys.now().saturating_add(timeout);
                 self.session.block(self.db, &slices(&args), &slices(&keys), deadline);
                 // A later request may have filled a key already.
                 keys.iter().for_each(|key| self.db.keys.signal_ready(key));
             }
+            Executed::Ready => return commands::run(self),
         }
         (self.session.tried, self.session.batch) = (None, Vec::new());
     }
@@ -234,6 +256,10 @@ impl Call<'_> {
     }
 
     fn refuse(&mut self, error: &ErrorReply) {
+        // A client that has not waited for this answer goes on, and its transaction must not be unguarded.
+        if self.args[0].eq_ignore_ascii_case(b"watch") {
+            self.args[1..].iter().for_each(|key| _ = self.session.watched.insert(&mut self.db.keys, key));
+        }
         self.end_transaction();
         (0..=std::mem::take(&mut self.session.batch).len()).for_each(|_| self.reply.error(error));
         (self.session.tried, self.session.is_current) = (None, false);
@@ -289,10 +315,13 @@ impl Executor {
             }
         }
         clients.scripts.offered.clear();
+        let is_read =
+            !is_transaction && requests.iter().all(|args| find(&args[0]).is_some_and(|it| !has_effect(it)));
         match session.unblock(db) {
             Some(it) => {
                 Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))
             }
+            None if is_read => Executed::Ready,
             None => Executed::Replied(
                 std::mem::take(&mut reply.bytes).into(),
                 session.database.index() as u8,

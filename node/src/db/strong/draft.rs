@@ -103,7 +103,9 @@ impl Draft {
     }
 
     pub(super) fn tick(&mut self, uptime: u64) {
-        self.db.limit_memory(self.db.memory.limit());
+        self.db.check_memory();
+        self.db.keys.set_memory_short_at(self.db.memory.half_full_at());
+        self.db.keys.pack_some();
         if uptime >= self.written[1].since + WATCH_WINDOW {
             self.written.swap(0, 1);
             self.written[1] = Written { after: self.head.number, since: uptime, keys: HashMap::new() };

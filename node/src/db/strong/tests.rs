@@ -24,6 +24,7 @@ struct Group {
 }
 
 /// Increments the key, sets it with an expiry of a second, adds members, or writes long names that expire.
+/// `packed` asks whether the set is packed.
 fn execute(draft: &mut Db, write: &Write, _: std::time::Duration) -> Vec<u8> {
     if *write.content == *b"lock" {
         draft.keys.set_string(KEY, StringValue::new(&b"1"[..], draft.keys.now() + 1_000));
@@ -35,6 +36,10 @@ fn execute(draft: &mut Db, write: &Write, _: std::time::Duration) -> Vec<u8> {
         draft.keys.add_members(b"set", &[&name]).unwrap();
         draft.keys.expire(b"set", START + 1_000);
         return Vec::new();
+    }
+    if *write.content == *b"packed" {
+        let set = draft.keys.replica(0).get(&Blob::from(&b"set"[..])).unwrap();
+        return set.is_packed().to_string().into();
     }
     if *write.content == *b"members" {
         let (keys, later) = (&mut draft.keys, START + 9_000);
@@ -57,7 +62,7 @@ fn done(answer: &str) -> Vec<Result<Answer, Error>> {
 
 impl Member {
     fn new(id: u64) -> Self {
-        let mut db = Db::committed(Node::default(), None, None);
+        let mut db = Db::committed(Node::default(), None);
         db.install(1, Head::at(START), Causal::default());
         Member { batches: db.connect(id), db, records: None, system_clock: || START }
     }
@@ -302,6 +307,18 @@ fn a_watch_outlasts_writes_without_effect() {
     let watch = group.nodes[0].db.watch([&b"set"[..], b"sorted"].map(Blob::from).iter());
     group.run(0, write("members"));
     assert_eq!(group.run(0, Write { watch, ..write("increment") }), done("1"));
+}
+
+#[test]
+fn the_leader_packs_the_idle_collections_of_its_draft() {
+    let mut group = Group::new();
+    for _ in 0..2 {
+        group.run(0, write("members"));
+        group.nodes[0].pass(200);
+    }
+    assert_eq!(group.run(0, write("packed")), done("false"));
+    (0..100).for_each(|_| group.nodes[0].pass(1));
+    assert_eq!(group.run(0, write("packed")), done("true"));
 }
 
 #[test]

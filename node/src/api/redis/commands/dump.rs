@@ -98,7 +98,7 @@ fn dump(call: &mut Call<'_>) -> Outcome {
             out.extend(score.score().to_le_bytes());
         }
     } else if let Some(stream) = view.stream() {
-        stream::write(&mut out, stream);
+        stream::write(&mut out, stream, call.db.keys.lag());
     }
     // The older version can be restored by more versions of Redis.
     out.extend(VERSIONS[0].to_le_bytes());
@@ -401,7 +401,10 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         _ => deadline(call, call.args[2], unit, true)?,
     };
     let mut lease = Lease::default();
-    let value = parse(call.args[3], call.db.cluster.id(), &mut lease)?;
+    let mut value = parse(call.args[3], call.db.cluster.id(), &mut lease)?;
+    if let Value::Stream(contents) = &mut value {
+        stream::subtract_lag(contents, call.db.keys.lag());
+    }
     call.db.claim(|_| lease.added())?;
     call.db.keys.restore(key, value, expires_at);
     call.reply.ok();

@@ -67,7 +67,8 @@ fn put_numbers<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
 }
 
 /// Writes a stream. Redis allows an id only once, so of several entries with one id the first is kept.
-pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
+/// Its times are those of the system clock, which is `lag` milliseconds ahead of the keys.
+pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, lag: i64) {
     let (mut entries, summary) = (stream.iter().collect::<Vec<_>>(), stream.summary());
     entries.dedup_by_key(|entry| entry.id);
     out.push(TYPES[1]);
@@ -86,7 +87,7 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
             position = Mark { id: Id::from(u128::from(late.id) - 1), count: None };
         }
         put_numbers(out, [position.id.ms, position.id.seq, position.count.unwrap_or(u64::MAX)]);
-        write_consumers(out, group);
+        write_consumers(out, group, lag);
     }
 }
 
@@ -106,22 +107,30 @@ fn write_block(out: &mut Vec<u8>, entries: &[StreamEntry<'_>]) {
 }
 
 /// Writes the deliveries and the consumers of a group. Redis allows one consumer for each pending entry.
-fn write_consumers(out: &mut Vec<u8>, group: &Group) {
+fn write_consumers(out: &mut Vec<u8>, group: &Group, lag: i64) {
     let all: BTreeMap<_, _> = group.pending(Id::MIN..=Id::MAX).map(|pending| (pending.id, pending)).collect();
     put_len(out, all.len());
     for (id, pending) in &all {
         out.extend(u128::from(*id).to_be_bytes());
-        out.extend(pending.delivery.at.to_le_bytes());
+        out.extend(pending.delivery.at.saturating_add_signed(lag).to_le_bytes());
         put_numbers(out, [pending.delivery.count]);
     }
     put_len(out, group.consumers.len());
     for (name, consumer) in &group.consumers {
         put(out, name);
-        out.extend(consumer.seen_at().to_le_bytes());
+        out.extend(consumer.seen_at().saturating_add_signed(lag).to_le_bytes());
         let is_own = |id: &&Id| all.get(*id).is_some_and(|pending| pending.consumer == &name[..]);
         let ids: Vec<&Id> = consumer.pending.iter().map(|(id, _)| id).filter(is_own).collect();
         put_len(out, ids.len());
         out.extend(ids.into_iter().flat_map(|id| u128::from(*id).to_be_bytes()));
+    }
+}
+
+/// Turns the times of a stream that was read into those of the keys.
+pub(super) fn subtract_lag(stream: &mut Contents, lag: i64) {
+    for consumer in stream.groups.iter_mut().flat_map(|group| &mut group.consumers) {
+        let deliveries = consumer.pending.iter_mut().map(|(_, delivery)| &mut delivery.at);
+        deliveries.chain([&mut consumer.seen_at]).for_each(|at| *at = at.saturating_add_signed(-lag));
     }
 }
 

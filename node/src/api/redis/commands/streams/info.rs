@@ -79,7 +79,8 @@ pub(super) fn describe(call: &mut Call<'_>) -> Outcome {
         call.reply.bulks(HELP);
         return Ok(());
     }
-    let (stream, now) = (call.db.keys.stream(call.args[2])?.ok_or(NO_KEY)?, call.db.keys.now());
+    let stream = call.db.keys.stream(call.args[2])?.ok_or(NO_KEY)?;
+    let (now, lag) = (call.db.keys.now(), call.db.keys.lag());
     match (what, &call.args[3..]) {
         ("groups", _) => call.reply.list_of(stream.all_groups(), |reply, (name, group)| {
             reply.map(6);
@@ -98,10 +99,10 @@ pub(super) fn describe(call: &mut Call<'_>) -> Outcome {
             });
         }
         (_, []) => describe_briefly(call.reply, stream),
-        (_, [full]) if is(full, "full") => describe_fully(call.reply, stream, FULL_COUNT),
+        (_, [full]) if is(full, "full") => describe_fully(call.reply, stream, FULL_COUNT, lag),
         (_, [full, word, count]) if is(full, "full") && is(word, "count") => {
             let count = usize::try_from(whole(count)?).unwrap_or(FULL_COUNT);
-            describe_fully(call.reply, stream, if count == 0 { usize::MAX } else { count });
+            describe_fully(call.reply, stream, if count == 0 { usize::MAX } else { count }, lag);
         }
         _ => return no_subcommand(call),
     }
@@ -134,7 +135,7 @@ fn describe_briefly(reply: &mut Reply, stream: &Stream) {
     }
 }
 
-fn describe_fully(reply: &mut Reply, stream: &Stream, count: usize) {
+fn describe_fully(reply: &mut Reply, stream: &Stream, count: usize, lag: i64) {
     let list_pending = |reply: &mut Reply, all: &mut dyn Iterator<Item = Pending<'_>>, has_names: bool| {
         reply.field("pending").list_of(all.take(count), |reply, pending| {
             reply.list(3 + usize::from(has_names));
@@ -142,7 +143,7 @@ fn describe_fully(reply: &mut Reply, stream: &Stream, count: usize) {
             if has_names {
                 reply.bulk(pending.consumer);
             }
-            reply.number(pending.delivery.at);
+            reply.number(pending.delivery.at.saturating_add_signed(lag));
             reply.number(pending.delivery.count);
         });
     };
@@ -157,7 +158,7 @@ fn describe_fully(reply: &mut Reply, stream: &Stream, count: usize) {
         reply.field("consumers").list_of(group.consumers.iter(), |reply, (name, consumer)| {
             reply.map(4);
             reply.field("name").bulk(name);
-            reply.field("seen-time").number(consumer.seen_at());
+            reply.field("seen-time").number(consumer.seen_at().saturating_add_signed(lag));
             reply.field("pel-count").number(consumer.pending.len());
             list_pending(reply, &mut group.pending_of(name, ALL), false);
         });

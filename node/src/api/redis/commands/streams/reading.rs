@@ -167,6 +167,12 @@ pub(super) fn keys(args: Args<'_>) -> Range<usize> {
     args.len() - 2 * count..args.len() - count
 }
 
+/// Returns true if a request waits for the entries that are added after it, with `$`.
+pub(in crate::api::redis) fn awaits_new_entries(args: Args<'_>) -> bool {
+    Request::parse(args, 0)
+        .is_ok_and(|request| request.deadline.is_some() && request.ids.contains(&&b"$"[..]))
+}
+
 /// The entries for which a blocked request waits. Checking a key does not visit its other keys.
 pub(in crate::api::redis) enum StreamWait {
     /// Those after an id, for each key.

@@ -190,6 +190,19 @@ fn removals_on_any_node_keep_the_last_id_and_the_number_of_added_entries() {
 }
 
 #[test]
+fn clients_see_the_times_of_deliveries_by_the_system_clock() {
+    let mut node = Node::new();
+    node.db.keys.set_now(1_000);
+    node.db.keys.set_lag(70_000);
+    assert_eq!(node.ask(&format!("{PENDING}; XINFO STREAM s FULL")).matches("71000").count(), 3);
+    let dump = node.run("DUMP s");
+    node.db.keys.set_now(2_000);
+    node.db.keys.set_lag(69_500);
+    node.call(&[b"RESTORE", b"t", b"0", super::text_in(&dump)]);
+    assert_eq!(node.ask("XINFO CONSUMERS t g"), "name x pending 1 idle 500");
+}
+
+#[test]
 fn a_damaged_dump_never_panics() {
     let mut node = Node::new();
     let dump = node.run(&format!("{PENDING}; XADD s 2 f b g c; DUMP s"));
