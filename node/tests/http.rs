@@ -333,6 +333,31 @@ fn an_outdated_etag_makes_no_siblings_with_an_expiry() {
 }
 
 #[test]
+fn a_deletion_with_an_outdated_etag_announces_no_removal() {
+    let (data, [port, redis]) = (Data::new("stale-deletion"), free_ports());
+    let (node, mut listener) = with_redis(&data, port, redis, &[]);
+    node.put("k", "0");
+    let over = format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/k", "", "").1, "etag").unwrap());
+    node.put("k", "1");
+    node.put("other", "1");
+    listener.ask("CONFIG SET notify-keyspace-events Eg");
+    listener.ask("SUBSCRIBE __keyevent@0__:del");
+    node.ask("DELETE", "/v1/keys/k", &over, "");
+    node.ask("DELETE", "/v1/keys/other", "", "");
+    assert_eq!(listener.answer(), "[message __keyevent@0__:del other]");
+}
+
+#[test]
+fn lists_of_keys_show_no_prefix_of_a_database() {
+    let (data, [port]) = (Data::new("escaped-key"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    node.put("%ffa", "1");
+    for path in ["/v1/keys", "/replicate"] {
+        assert!(node.get(path).contains("\"\u{fffd}a\""), "{}", node.get(path));
+    }
+}
+
+#[test]
 fn an_equal_value_is_written_again_but_not_replicated_again() {
     let (data, [port]) = (Data::new("equal"), free_ports());
     let node = Node::start(&data, port, &[]);

@@ -578,6 +578,17 @@ fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
 }
 
 #[test]
+fn a_check_says_when_it_skips_the_chunks() {
+    let place = Data::new("objects-unchecked");
+    let mut host = alone(&place);
+    host.ok("PUT /shop/a", &content(1, 5_000));
+    host.node = None;
+    fs::write(format!("{}/identity", host.data), "damaged").unwrap();
+    let (status, printed) = rejoin(&["check", &host.data]);
+    assert!(status == 1 && printed.contains("chunks of objects were not read"), "{printed}");
+}
+
+#[test]
 fn a_scrub_finds_damage_that_no_client_has_read() {
     let place = Data::new("objects-scrub");
     let mut host = alone(&place);
