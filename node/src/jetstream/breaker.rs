@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rejoin::ReplicaId;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -31,6 +32,10 @@ const PURGE_STEP: u64 = 2_048;
 const MAX_STEPS: u64 = 16;
 /// The pause between two of these steps.
 const PURGE_PAUSE: Duration = Duration::from_millis(5);
+/// The time without a new part after which the writer of a snapshot counts as dead, in milliseconds.
+pub(super) const UPLOAD_TIMEOUT: u64 = 600_000;
+/// The time until a damaged snapshot is read again. Each attempt ends a transfer by a link, which may bring the repair.
+const REREAD_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The intervals at which a node checks JetStream.
 #[derive(Clone, Copy)]
@@ -123,12 +128,22 @@ pub(crate) struct Session<S> {
     clock: Rc<Cell<(u64, Instant)>>,
     /// For each shard, the sequence number up to which this node has purged it.
     purged: RefCell<BTreeMap<usize, u64>>,
+    /// For each shard, the last snapshot that could not be read, and the time of that attempt.
+    unreadable: RefCell<BTreeMap<usize, (u128, Instant)>>,
 }
 
 impl<S: Stream> Session<S> {
     fn new(stream: S, sync: Duration) -> Self {
         let (turn, clock) = (Mutex::new(()), Rc::new(Cell::new((0, Instant::now()))));
-        Session { stream, turn, last: Cell::new(0), sync, clock, purged: RefCell::default() }
+        Session {
+            stream,
+            turn,
+            last: Cell::new(0),
+            sync,
+            clock,
+            purged: RefCell::default(),
+            unreadable: RefCell::default(),
+        }
     }
 
     /// Returns a session for a part of the stream, with the same clock.
@@ -144,6 +159,31 @@ impl<S: Stream> Session<S> {
     fn now(&self) -> u64 {
         let (time, since) = self.clock.get();
         time.saturating_add(since.elapsed().as_millis() as u64)
+    }
+
+    pub(crate) fn record_unreadable(&self, shard: usize, snapshot: u128) {
+        self.unreadable.borrow_mut().insert(shard, (snapshot, Instant::now()));
+    }
+
+    pub(crate) fn is_unreadable(&self, shard: usize, snapshot: u128) -> bool {
+        self.unreadable
+            .borrow()
+            .get(&shard)
+            .is_some_and(|(id, at)| *id == snapshot && at.elapsed() < REREAD_INTERVAL)
+    }
+
+    /// Removes the parts that a writer has left since the latest pointer, and those of dead writers (rule 16).
+    /// Only a new snapshot would cover them, and they may have taken its room.
+    pub(crate) async fn remove_unfinished(&self, shard: usize, latest: u64, writer: ReplicaId) -> Result {
+        let mut uploads = self.stream.uploads(shard, latest).await?;
+        uploads.retain(|upload| upload.is_by(writer) || upload.time + UPLOAD_TIMEOUT <= self.now());
+        for upload in uploads {
+            // A newer pointer may name them.
+            if self.stream.pointer(shard).await?.map_or(0, |pointer| pointer.sequence) == latest {
+                self.stream.remove_parts(shard, upload.snapshot).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the messages of a shard that are covered by a snapshot which the servers have on

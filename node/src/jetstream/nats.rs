@@ -16,6 +16,7 @@ pub(crate) mod documents;
 mod tail;
 mod window;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -34,7 +35,7 @@ use async_nats::{Client, ConnectOptions, Event, ServerAddr, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::stream::{LocalBoxStream, iter};
-use futures_util::{StreamExt, TryFutureExt};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -44,7 +45,7 @@ use self::documents::DOCUMENTS;
 use self::window::Window;
 use super::stream::{
     Delivery, Info, JetStream, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream,
-    StreamError, Subject,
+    StreamError, Subject, Upload,
 };
 use crate::config::Serve;
 use crate::error::Cause;
@@ -299,8 +300,14 @@ impl Log {
         }
     }
 
-    fn parts(&self, shard: usize, snapshot: u64) -> String {
+    fn parts(&self, shard: usize, snapshot: u128) -> String {
         format!("{}.part.{snapshot:x}.*", self.prefix("shards", shard))
+    }
+
+    /// Returns the subjects that match a filter, and have a message.
+    async fn subjects(&self, filter: String) -> Result<Vec<String>> {
+        let pages = timely(&self.client, self.stream.info_with_subjects(filter)).await?.map_err(failed)?;
+        timely(&self.client, pages.map_ok(|(subject, _)| subject).try_collect()).await?.map_err(failed)
     }
 
     /// Asks the leader for the last message of a subject.
@@ -412,7 +419,7 @@ impl Stream for Log {
         }
     }
 
-    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>> {
+    async fn part(&self, shard: usize, snapshot: u128, number: u32) -> Result<Option<Vec<u8>>> {
         let subject = self.subject(shard, Subject::Part { snapshot, number });
         let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
         // A part never changes, so any server may answer, and does so without base64. Only the
@@ -423,23 +430,28 @@ impl Stream for Log {
         }
     }
 
-    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
-        let subjects = timely(&self.client, self.stream.info_with_subjects(self.parts(shard, snapshot)))
-            .await?
-            .map_err(failed)?;
-        timely(
-            &self.client,
-            futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)),
-        )
-        .await?
-        .map_err(failed)
+    async fn count_parts(&self, shard: usize, snapshot: u128) -> Result<usize> {
+        Ok(self.subjects(self.parts(shard, snapshot)).await?.len())
     }
 
-    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
+    async fn remove_parts(&self, shard: usize, snapshot: u128) -> Result {
         timely(&self.client, self.stream.purge().filter(self.parts(shard, snapshot)))
             .await?
             .map(drop)
             .map_err(failed)
+    }
+
+    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>> {
+        // A search for the next message with a wildcard would read the whole stream from the disk.
+        let parts = self.subjects(self.prefix("shards", shard) + ".part.*.*").await?;
+        let ids = parts.iter().filter_map(|part| u128::from_str_radix(part.rsplit('.').nth(1)?, 16).ok());
+        let mut uploads = Vec::new();
+        for snapshot in ids.filter(|id| Upload::replaces(*id, latest)).collect::<BTreeSet<_>>() {
+            let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
+            let last = self.last(&self.parts(shard, snapshot)).await?;
+            uploads.extend(last.map(|last| Upload { snapshot, time: last.time }));
+        }
+        Ok(uploads)
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {

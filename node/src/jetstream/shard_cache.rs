@@ -133,7 +133,7 @@ pub(crate) enum DiskCopy {
 /// A shard in memory.
 pub(super) struct Loaded {
     pub(super) phase: Phase,
-    /// The version that the shard had on the disk.
+    /// The version that the shard had on the disk. If it had any, the events of the first audit are added.
     pub(super) at_first: Version,
     /// The events that the stream has; `None` until the first audit is over.
     pub(super) held: Option<Version>,
@@ -430,8 +430,9 @@ impl ShardCache {
             return Ok(result);
         }
         // The sync task reports it later. A shard that others keep writing would never look clean.
-        if let Some(held) = &mut loaded.held {
-            held.union(&keys.replica(root).version().difference(&before));
+        let has_copy = !loaded.at_first.is_empty();
+        if let Some(known) = loaded.held.as_mut().or(has_copy.then_some(&mut loaded.at_first)) {
+            known.union(&keys.replica(root).version().difference(&before));
         }
         match loaded.phase {
             // The shard is stored once, after the waiting clients have their answers.

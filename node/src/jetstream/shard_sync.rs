@@ -33,7 +33,7 @@ use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
-    StreamError, Subject,
+    StreamError, Subject, Upload,
 };
 use crate::keyspace::entry::Keys;
 
@@ -134,6 +134,11 @@ pub(super) async fn join_at_once<L: Local>(local: &L, bytes: &[u8], version: &Ve
         }
         _ => Ok(false),
     }
+}
+
+pub(super) async fn has(local: &impl Local, version: &Version) -> Result<bool> {
+    let version = version.clone();
+    local.merge(move |replica| replica.has(&version)).await
 }
 
 /// The copy of a shard on a node.
@@ -327,6 +332,8 @@ struct ShardSync<'a, S, L> {
     latest: u64,
     /// The latest pointer; `None` if its snapshot cannot be read.
     pointer: Option<Pointer>,
+    /// The events of that snapshot if it cannot be read, as far as they are known.
+    damaged: Version,
     /// The cost of reading the deltas after the snapshot, in bytes.
     tail: u64,
     /// The sequence numbers of own deltas, until the subscription has returned them.
@@ -352,6 +359,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             cursor: 0,
             latest: 0,
             pointer: Some(Pointer::default()),
+            damaged: Version::new(),
             tail: 0,
             own: BTreeSet::new(),
             fragments: Reassembly::default(),
@@ -494,6 +502,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         // The earlier pointer was there before the deltas were read, so none before it is left.
         self.cursor = self.cursor.max(before);
+        // Rule 15: a snapshot of an incomplete copy would hide the loss, and let earlier snapshots be purged.
+        if !self.damaged.is_empty() && !has(self.local, &self.damaged).await? {
+            return Err(self.damage());
+        }
         Ok(())
     }
 
@@ -577,7 +589,8 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         while let Some(message) = self.session.stream.pointer(self.shard).await?
             && message.sequence != self.latest
         {
-            (self.latest, self.pointer, self.tail) = (message.sequence, None, 0);
+            (self.latest, self.pointer, self.damaged, self.tail) =
+                (message.sequence, None, Version::new(), 0);
             let Some(pointer) = Pointer::decode(&message) else { continue };
             if self.read_snapshot(&pointer).await? {
                 self.held.union(&pointer.version);
@@ -585,30 +598,42 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 self.pointer = Some(pointer);
                 return Ok(());
             }
-            // Nodes with a copy only count the parts. One part too many shows them the damage.
-            if pointer.parts() > 0 && is_intact::<L::Data>(&self.session.stream, self.shard, &pointer).await?
-            {
-                let (snapshot, number) = (pointer.snapshot, fastrand::u32(pointer.parts()..));
-                self.session
-                    .stream
-                    .append(self.shard, Subject::Part { snapshot, number }, Vec::new())
-                    .await?;
-            }
+            self.damaged = pointer.version;
         }
         // A node with a copy replaces the snapshot. Any other would claim that the keys do not exist.
         if self.pointer.is_none() && self.local.merge(|replica| replica.version().is_empty()).await? {
-            return Err(StreamError::DamagedSnapshot(self.shard));
+            return Err(self.damage());
         }
         Ok(())
     }
 
+    fn damage(&self) -> StreamError {
+        StreamError::DamagedSnapshot { shard: self.shard, sequence: self.latest }
+    }
+
     /// Joins a snapshot, unless the copy has all of its events. Returns false if it is damaged.
     async fn read_snapshot(&self, pointer: &Pointer) -> Result<bool> {
-        let (stream, version) = (&self.session.stream, pointer.version.clone());
-        if self.local.merge(move |replica| replica.has(&version)).await? {
-            return is_intact::<L::Data>(stream, self.shard, pointer).await;
+        let (stream, shard, snapshot) = (&self.session.stream, self.shard, pointer.snapshot);
+        if has(self.local, &pointer.version).await? {
+            return is_intact::<L::Data>(stream, shard, pointer).await;
         }
-        let part = |number| stream.part(self.shard, pointer.snapshot, number);
+        if self.session.is_unreadable(shard, snapshot) {
+            return Ok(false);
+        }
+        if self.join_snapshot(pointer).await? {
+            return Ok(true);
+        }
+        // Nodes with a copy only count the parts. One part too many shows them the damage.
+        if pointer.parts() > 0 && is_intact::<L::Data>(stream, shard, pointer).await? {
+            let number = fastrand::u32(pointer.parts()..);
+            stream.append(shard, Subject::Part { snapshot, number }, Vec::new()).await?;
+        }
+        self.session.record_unreadable(shard, snapshot);
+        Ok(false)
+    }
+
+    async fn join_snapshot(&self, pointer: &Pointer) -> Result<bool> {
+        let part = |number| self.session.stream.part(self.shard, pointer.snapshot, number);
         // No request is in flight between two groups. It would keep the window from others while the join waits.
         let groups = iter(0..pointer.parts())
             .chunks(MAX_PARTS)
@@ -693,12 +718,17 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     async fn upload(&mut self, Snapshot { mut bytes, version, deltas }: Snapshot<'_, L::Data>) -> Result {
-        let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
+        let writer = self.local.merge(|replica| replica.id()).await?;
+        let (stream, shard, snapshot) =
+            (&self.session.stream, self.shard, Upload::new_id(self.latest, writer));
         bytes.fill().await?;
+        let has_parts = bytes.len() > MAX_INLINE_BYTES;
+        if has_parts {
+            bytes.keep_alive(self.session.remove_unfinished(shard, self.latest, writer)).await?;
+        }
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
-        let has_parts = bytes.len() > MAX_INLINE_BYTES;
         let inline = bytes.take(if has_parts { 0 } else { MAX_INLINE_BYTES });
         let (mut size, mut number) = (inline.len() as u64, 0);
         while bytes.len() > 0 {
@@ -712,6 +742,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         let covers =
             self.fragments.first_after(self.latest).map_or(self.cursor, |first| self.cursor.min(first - 1));
         let pointer = Pointer { covers, version, snapshot, size, inline, earlier };
+        // The stream may have gone back, or another node may have taken this one for dead.
+        if has_parts && stream.count_parts(shard, snapshot).await? != number as usize {
+            return Err(StreamError::LostSnapshot(shard));
+        }
         // Rule 7: a snapshot that another node has written meanwhile may have other events.
         if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && has_parts {
             stream.remove_parts(shard, snapshot).await?;

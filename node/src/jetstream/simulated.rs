@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 pub(crate) use self::node::{Node, Shard};
 use super::stream::{
     Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
-    Subject, stream_of,
+    Subject, Upload, stream_of,
 };
 use crate::keyspace::entry::Keys;
 
@@ -402,11 +402,11 @@ impl Stream for Log {
         replaced.await
     }
 
-    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>> {
+    async fn part(&self, shard: usize, snapshot: u128, number: u32) -> Result<Option<Vec<u8>>> {
         Ok(self.last(shard, Subject::Part { snapshot, number }).await?.map(|message| message.payload))
     }
 
-    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
+    async fn count_parts(&self, shard: usize, snapshot: u128) -> Result<usize> {
         let count = |state: &mut State| {
             let all = state.shards.get(&shard).into_iter().flatten();
             (all.filter(|(subject, _)| is_part_of(*subject, snapshot)).count(), 0)
@@ -414,8 +414,23 @@ impl Stream for Log {
         self.request(Operation::Other, 0, count).await
     }
 
-    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
+    async fn remove_parts(&self, shard: usize, snapshot: u128) -> Result {
         self.remove(shard, |subject, _| is_part_of(subject, snapshot)).await
+    }
+
+    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>> {
+        let read = |state: &mut State| {
+            let parts =
+                state.shards.get(&shard).into_iter().flatten().filter_map(|(subject, part)| match *subject {
+                    Subject::Part { snapshot, .. } if Upload::replaces(snapshot, latest) => {
+                        Some((snapshot, part.time))
+                    }
+                    _ => None,
+                });
+            let last: BTreeMap<_, _> = parts.collect();
+            (last.into_iter().map(|(snapshot, time)| Upload { snapshot, time }).collect(), 0)
+        };
+        self.request(Operation::Other, 0, read).await
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {
@@ -423,6 +438,6 @@ impl Stream for Log {
     }
 }
 
-fn is_part_of(subject: Subject, snapshot: u64) -> bool {
+fn is_part_of(subject: Subject, snapshot: u128) -> bool {
     matches!(subject, Subject::Part { snapshot: other, .. } if other == snapshot)
 }

@@ -8,7 +8,7 @@ use rejoin::{Causal, Replica, Version};
 use tokio::time::sleep;
 
 use super::buffer::Buffer;
-use super::shard_sync::{Content, Local, Snapshot, deltas_since, join_at_once};
+use super::shard_sync::{Content, Local, Snapshot, deltas_since, has, join_at_once};
 use super::stream::{Result, StreamError};
 use crate::keyspace::entry::Keys;
 
@@ -102,9 +102,4 @@ impl Content for Keys {
             }
         }
     }
-}
-
-async fn has(local: &impl Local<Data = Keys>, version: &Version) -> Result<bool> {
-    let version = version.clone();
-    local.merge(move |replica| replica.has(&version)).await
 }

@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use futures_util::stream::LocalBoxStream;
-use rejoin::Version;
 use rejoin::codec::Codec;
+use rejoin::{ReplicaId, Version};
 
 use crate::error::{Cause, Error};
 use crate::keyspace::entry::Blob;
@@ -68,8 +68,10 @@ pub(crate) enum StreamError {
     VoidDelta,
     #[error("the work on a snapshot was given up")]
     Interrupted,
-    #[error("the snapshot of shard {0} is damaged: start a node that has a copy")]
-    DamagedSnapshot(usize),
+    #[error(
+        "the snapshot of shard {shard} is damaged (message {sequence}): start a node that has a full copy"
+    )]
+    DamagedSnapshot { shard: usize, sequence: u64 },
     #[error("the stream does not keep the snapshot of shard {0}")]
     LostSnapshot(usize),
     #[error("the hub: {0}")]
@@ -122,11 +124,14 @@ pub(crate) trait Stream: 'static {
     /// Returns false if it has another one.
     async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool>;
 
-    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>>;
+    async fn part(&self, shard: usize, snapshot: u128, number: u32) -> Result<Option<Vec<u8>>>;
 
-    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize>;
+    async fn count_parts(&self, shard: usize, snapshot: u128) -> Result<usize>;
 
-    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result;
+    async fn remove_parts(&self, shard: usize, snapshot: u128) -> Result;
+
+    /// Returns the snapshots that were begun to replace the pointer with a sequence number.
+    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>>;
 
     /// Removes all messages of a shard up to a sequence number.
     async fn purge(&self, shard: usize, last: u64) -> Result;
@@ -156,7 +161,7 @@ pub(crate) struct Info {
 pub(crate) enum Subject {
     Delta,
     Pointer,
-    Part { snapshot: u64, number: u32 },
+    Part { snapshot: u128, number: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,6 +170,29 @@ pub(crate) struct Message {
     /// The time by the clock of JetStream, in milliseconds since the Unix epoch.
     pub(crate) time: u64,
     pub(crate) payload: Vec<u8>,
+}
+
+/// The parts of a snapshot, which may have no pointer yet.
+pub(crate) struct Upload {
+    pub(crate) snapshot: u128,
+    /// The time of the last part.
+    pub(crate) time: u64,
+}
+
+impl Upload {
+    /// Returns the name of a new snapshot: the sequence number of the pointer that it replaces, 32 bits of its writer,
+    /// and 32 random ones. So a list of subjects tells which parts no pointer names.
+    pub(crate) fn new_id(latest: u64, writer: ReplicaId) -> u128 {
+        u128::from(latest) << 64 | u128::from(writer.as_u128() as u32) << 32 | u128::from(fastrand::u32(..))
+    }
+
+    pub(crate) fn replaces(snapshot: u128, latest: u64) -> bool {
+        snapshot >> 64 == latest.into()
+    }
+
+    pub(crate) fn is_by(&self, writer: ReplicaId) -> bool {
+        (self.snapshot >> 32) as u32 == writer.as_u128() as u32
+    }
 }
 
 /// A message that a subscriber receives.
@@ -187,8 +215,8 @@ pub(crate) struct Pointer {
     /// The sequence number up to which the snapshot replaces all messages of the shard.
     pub(crate) covers: u64,
     pub(crate) version: Version,
-    /// A random number that names the parts.
-    pub(crate) snapshot: u64,
+    /// The number that names the parts.
+    pub(crate) snapshot: u128,
     /// The size of the snapshot, in bytes.
     pub(crate) size: u64,
     /// The snapshot, if it has no parts.

@@ -10,7 +10,7 @@ use rejoin::replica::LogBounds;
 use rejoin::{Codec, Replica};
 use tokio::time::{Instant, sleep};
 
-use super::breaker::Times;
+use super::breaker::{Times, UPLOAD_TIMEOUT};
 use super::fragments::split;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
 use super::snapshots::with_length;
@@ -312,8 +312,7 @@ fn a_shard_that_is_larger_than_the_buffer_is_saved_and_read_as_it_goes() {
         // The first write is too large for a delta.
         oslo.write("large", &vec![0; MAX_MESSAGE_BYTES]);
         fill(1);
-        let part = || subjects(servers).iter().any(|subject| matches!(subject, Subject::Part { .. }));
-        within(SECOND, || servers.state().shards.contains_key(&0) && part()).await;
+        within(SECOND, || servers.state().shards.contains_key(&0) && count_parts(servers) > 0).await;
         node.connection.line().stalled = Some(Operation::Append);
         fill(2);
         assert!(oslo.replica.borrow().is_backlogged(), "most slices are not taken yet");
@@ -394,6 +393,111 @@ fn rule_14_a_delta_with_a_pointer_among_its_fragments_is_published_again() {
         sleep(SECOND).await;
         assert_eq!(servers.state().messages(0, Subject::Delta).count(), 4);
         assert_eq!(keys(&*fresh(servers).await), ["a", "large"]);
+    });
+}
+
+fn is_part(subject: Subject) -> bool {
+    matches!(subject, Subject::Part { .. })
+}
+
+fn count_parts(servers: &Servers) -> usize {
+    subjects(servers).into_iter().filter(|subject| is_part(*subject)).count()
+}
+
+#[test]
+fn rule_15_only_a_full_copy_replaces_a_damaged_snapshot() {
+    simulate(async |servers| {
+        let ((stale, lima), (full, oslo)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        write(&lima, "a", 1).await;
+        stale.cut();
+        write(&oslo, "large", MAX_MESSAGE_BYTES).await;
+        full.cut();
+        servers.state().remove(0, |subject, _| is_part(subject));
+        let pointer = || servers.state().messages(0, Subject::Pointer).next_back().cloned();
+        let damaged = pointer();
+        stale.reconnect();
+        write(&lima, "b", 1).await;
+        sleep(3 * TIMES.audit + TIMES.sync).await;
+        assert!(lima.has_failed.get());
+        assert_eq!(pointer(), damaged);
+        full.reconnect();
+        sleep(TIMES.audit).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b", "large"]);
+    });
+}
+
+#[test]
+fn rule_15_the_tail_completes_a_copy() {
+    simulate(async |servers| {
+        let ((stale, lima), (full, oslo)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        write(&lima, "large", MAX_MESSAGE_BYTES).await;
+        stale.cut();
+        write(&oslo, "a", 1).await;
+        sleep(3 * TIMES.audit).await;
+        drop(full);
+        servers.state().remove(0, |subject, _| is_part(subject));
+        stale.reconnect();
+        sleep(TIMES.audit).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a", "large"]);
+    });
+}
+
+#[test]
+fn a_damaged_snapshot_is_not_read_at_each_retry() {
+    simulate(async |servers| {
+        write(&following(servers, RARELY).await.1, "large", MAX_MESSAGE_BYTES).await;
+        servers.state().remove(0, |subject, _| matches!(subject, Subject::Part { number: 1, .. }));
+        let ((_node, lima), before) = (following(servers, RARELY).await, servers.traffic().bytes);
+        sleep(TIMES.audit).await;
+        assert!(lima.has_failed.get() && servers.traffic().bytes - before < MAX_MESSAGE_BYTES as u64);
+    });
+}
+
+#[test]
+fn rule_16_a_writer_removes_the_parts_of_its_last_attempt() {
+    simulate(async |servers| {
+        let (node, oslo) = following(servers, TIMES).await;
+        node.connection.line().stalled = Some(Operation::ReplacePointer);
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
+        for _ in 0..3 {
+            servers.elect(|_| true);
+            sleep(2 * TIMES.probe).await;
+            assert_eq!(count_parts(servers), 2);
+        }
+        node.connection.line().stalled = None;
+        sleep(SECOND).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a"]);
+    });
+}
+
+#[test]
+fn rule_16_the_parts_of_a_dead_writer_are_removed_and_those_of_a_live_one_stay() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, Times { audit: HOUR, ..TIMES }).await;
+        let [dead, live] = [1, 2].map(|snapshot| Subject::Part { snapshot, number: 0 });
+        for part in [dead, live] {
+            servers.state().append(0, part, vec![7]);
+        }
+        sleep(Duration::from_millis(UPLOAD_TIMEOUT) + SECOND).await;
+        servers.state().append(0, Subject::Part { snapshot: 2, number: 1 }, vec![7]);
+        oslo.write("a", &vec![b'x'; MAX_MESSAGE_BYTES]);
+        within(SECOND, || subjects(servers).contains(&Subject::Pointer)).await;
+        assert_eq!([dead, live].map(|part| subjects(servers).contains(&part)), [false, true]);
+    });
+}
+
+#[test]
+fn rule_16_no_pointer_names_parts_that_were_removed_meanwhile() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        oslo.write("a", &vec![b'x'; 3 * MAX_MESSAGE_BYTES]);
+        within(SECOND, || servers.state().shards.contains_key(&0)).await;
+        servers.state().remove(0, |subject, _| is_part(subject));
+        sleep(SECOND).await;
+        assert_eq!(servers.state().messages(0, Subject::Pointer).count(), 1);
+        assert_eq!(count_parts(servers), 4);
     });
 }
 

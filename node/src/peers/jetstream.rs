@@ -34,7 +34,7 @@ const PURGING: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(
 /// The pause before the clock of JetStream is read again: after a failure, and otherwise.
 const CLOCK_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
 /// The name of the message that is appended for that, among those of snapshots.
-const CLOCK: u64 = 0;
+const CLOCK: u128 = 0;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::common::s3::{KEYS, S3, chunk_files, content};
 use crate::common::{Data, Node, Redis, free_ports, url, with_redis};
@@ -59,6 +59,19 @@ impl Engine {
         let mut lines =
             self.talk(&format!("SUB answer 1\r\nPUB $JS.API.{verb} answer {}\r\n{body}", body.len()));
         lines.find_map(|line| serde_json::from_str(&line).ok()).unwrap()
+    }
+
+    /// Sends a request about the first stream, such as `PURGE`.
+    fn request_of_stream(&self, verb: &str, body: &Value) -> Value {
+        let name = self.request("STREAM.NAMES")["streams"][0].take();
+        self.request_with(&format!("STREAM.{verb}.{}", name.as_str().unwrap()), &body.to_string())
+    }
+
+    /// Returns the subjects of the first part of each snapshot.
+    fn first_parts(&self) -> Vec<String> {
+        let info =
+            self.request_of_stream("INFO", &json!({ "subjects_filter": "rejoin.shards.0.0.part.*.0" }));
+        info["state"]["subjects"].as_object().unwrap().keys().cloned().collect()
     }
 
     /// Lets the stream refuse all further messages, as on a full disk. It still answers reads.
@@ -396,6 +409,52 @@ fn rule_11_a_deleted_stream_returns_under_another_name() {
     let first = name();
     assert_eq!(engine.request(&format!("STREAM.DELETE.{first}"))["success"], true);
     assert_ne!(name(), first);
+}
+
+/// Writes a value that is too large for a delta, so that the stream gets a snapshot with parts.
+fn force_snapshot(client: &mut Redis) {
+    client.ask("REJOIN.CONSISTENCY quorum 20000");
+    assert_eq!(client.ask(&format!("SET large {}", "x".repeat(1 << 20))), "+OK");
+}
+
+#[test]
+fn rule_15_deleting_the_message_of_a_damaged_snapshot_restores_the_writes_before_it() {
+    let engine = Engine::start("damaged");
+    let (first, mut client) = engine.node_with("--shards 1");
+    client.ask("SET name Ada");
+    publish(&first);
+    force_snapshot(&mut client);
+    drop(first);
+    assert_eq!(engine.request_of_stream("PURGE", &json!({ "filter": engine.first_parts()[0] }))["purged"], 1);
+
+    let (_second, mut client) = engine.node_with("--memory 1");
+    let error = client.ask("GET name");
+    let (_, rest) = error.split_once("is damaged (message ").expect(&error);
+    let sequence: u64 = rest.split_once(')').unwrap().0.parse().unwrap();
+    assert_eq!(engine.request_of_stream("MSG.DELETE", &json!({ "seq": sequence }))["success"], true);
+    eventually(|| Some(client.ask("GET name")).filter(|name| name == "Ada").ok_or_else(|| error.clone()));
+    force_snapshot(&mut client);
+}
+
+#[test]
+fn rule_16_a_snapshot_removes_the_unfinished_one_of_its_writer() {
+    let engine = Engine::start("unfinished");
+    let (_node, mut client) = engine.node_with("--shards 1");
+    force_snapshot(&mut client);
+    let whole = engine.first_parts().remove(0);
+    let pointer =
+        engine.request_of_stream("MSG.GET", &json!({ "last_by_subj": "rejoin.shards.0.0.pointer" }));
+    // The first snapshot replaces no pointer, so the upper half of its name is 0.
+    let first = u128::from_str_radix(whole.rsplit('.').nth(1).unwrap(), 16).unwrap();
+    let id = u128::from(pointer["message"]["seq"].as_u64().unwrap()) << 64 | first;
+    let [own, foreign] = [id, id ^ 1 << 32].map(|id| format!("rejoin.shards.0.0.part.{id:x}.0"));
+    for subject in [&foreign, &own] {
+        let mut lines = engine.talk(&format!("SUB answer 1\r\nPUB {subject} answer 1\r\nx"));
+        assert!(lines.any(|line| line.contains("\"seq\"")));
+    }
+    force_snapshot(&mut client);
+    let left = engine.first_parts();
+    assert_eq!([whole, foreign, own].map(|subject| left.contains(&subject)), [true, true, false]);
 }
 
 #[test]
