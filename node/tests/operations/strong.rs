@@ -545,6 +545,26 @@ fn a_watch_that_was_refused_still_guards_its_transaction() {
 }
 
 #[test]
+fn a_watch_that_times_out_stays_only_for_a_client_that_has_not_waited() {
+    let mut store = Store::new("late-watch", 2);
+    let [mut patient, mut hasty, mut reader] = [0; 3].map(|at| store.client(at));
+    for client in [&mut patient, &mut hasty, &mut reader] {
+        client.ask("REJOIN.CONSISTENCY strong 500");
+    }
+    store.nodes[1] = None;
+    expect(&mut reader, "XREAD BLOCK 0 STREAMS s $ -> -NOQUORUM");
+    expect(&mut patient, "WATCH n -> -NOQUORUM");
+    hasty.0.get_mut().write_all(b"WATCH n\r\nPING\r\n").unwrap();
+    assert!(hasty.answer().starts_with("-NOQUORUM") && hasty.answer() == "+PONG");
+    store.start(1);
+    until(|| (reader.ask("SET n 99") == "+OK").then_some(()));
+    for (client, answer) in [(&mut hasty, "*-1"), (&mut patient, "[99]")] {
+        client.ask("REJOIN.CONSISTENCY strong 5000");
+        expect(client, &format!("MULTI -> +OK \n GET n -> +QUEUED \n EXEC -> {answer}"));
+    }
+}
+
+#[test]
 fn the_limit_for_memory_follows_the_other_port() {
     let store = Store::new("maxmemory", 1);
     let (mut strong, mut eventual) = (store.client(0), Redis::connect(store.ports[0][1]));

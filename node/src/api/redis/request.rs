@@ -12,7 +12,6 @@ use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
-use crate::db::proposal::Answer;
 use crate::db::request::{Operation, Progress, Request, ShardList};
 use crate::db::waits::Wake;
 use crate::error::Error;
@@ -283,12 +282,14 @@ impl Connections {
                     }
                 }
                 (Some(Step::Confirm), Wake::Quorum(outcome)) => session.handle_confirmation(outcome, reply),
-                (Some(Step::Strong(proposed)), wake @ (Wake::Decided(_) | Wake::Retry)) => {
-                    // Only a read that has made way for other clients is retried.
-                    let decided = if let Wake::Decided(decided) = wake { decided } else { Ok(Answer::Read) };
+                (Some(Step::Strong(proposed)), Wake::Decided(decided)) => {
                     db.stats.slow.begin();
                     let (clients, args) = (&mut self.clients, &borrowed(&proposed.args));
-                    Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
+                    let mut call = Call { db, clients, session, reply, args };
+                    if decided.is_err() && !client.reader.input.is_empty() {
+                        call.keep_watching();
+                    }
+                    call.end_strong(decided, proposed.deadline);
                 }
                 (Some(Step::Wait(has_disk)), Wake::Quorum(outcome)) => {
                     reply.waited(has_disk, outcome.answered)

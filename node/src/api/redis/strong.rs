@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::client::{Clients, Proposed, Session, Silence, Step, Transaction};
-use super::commands::{self, Args, Call, Command, Flags, Outcome, awaits_new_entries, find};
+use super::commands::{self, Args, Call, Command, Flags, Outcome, awaits_new_entries, find, resolve_ids};
 use super::error::ErrorReply;
 use super::parser::{Reader, borrowed, owned};
 use super::reply::Reply;
@@ -38,8 +38,8 @@ enum Executed {
     Replied(Blob, u8, usize),
     /// With the request to repeat, its keys, and its timeout in milliseconds.
     Blocked(Vec<Blob>, Vec<Blob>, u64),
-    /// A read need not wait. Its node executes it, which keeps the answer out of the log.
-    Ready,
+    /// An `XREAD` with ids for its `$`. Its node executes it, which keeps the answer out of the log.
+    Resolved(Vec<Blob>),
 }
 
 fn blobs<T: AsRef<[u8]>>(args: &[T]) -> Vec<Blob> {
@@ -138,16 +138,17 @@ impl Call<'_> {
         match write.map(|write| self.db.submit(self.session.ticket(), write, deadline)) {
             Ok(Ok(())) => {
                 self.session.is_current = true;
-                self.wait_for_log(deadline);
+                self.session.step =
+                    Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
             }
             Ok(Err(Error::EntryTooLarge)) => self.split_batch(),
-            Ok(Err(error)) => self.refuse(&error.into()),
+            Ok(Err(error)) => {
+                // Further requests have had no time to arrive.
+                self.keep_watching();
+                self.refuse(&error.into());
+            }
             Err(error) => self.refuse(&error),
         }
-    }
-
-    fn wait_for_log(&mut self, deadline: u64) {
-        self.session.step = Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
     }
 
     fn must_yield(&self) -> bool {
@@ -197,10 +198,8 @@ impl Call<'_> {
     /// Continues a request whose wait for the log has ended.
     pub(super) fn end_strong(&mut self, decided: Result<Answer, Error>, deadline: u64) {
         match decided {
-            Ok(Answer::Read) if self.must_yield() => {
-                self.db.retry(self.session.ticket());
-                self.wait_for_log(deadline);
-            }
+            // The node catches up with the log before the next script, so that other clients get their answers.
+            Ok(Answer::Read) if self.must_yield() => self.begin_strong(),
             Ok(Answer::Read) => commands::run(self),
             Ok(Answer::Stale) => self.propose(deadline),
             Ok(Answer::Done(answer)) => match decode(&answer).ok().flatten() {
@@ -208,6 +207,10 @@ impl Call<'_> {
                 None => self.refuse(&Error::OtherVersion.into()),
             },
             Ok(Answer::TooLarge) => self.split_batch(),
+            // `XREAD` travels as a write does, but changes nothing.
+            Err(Error::Unknown) if self.args[0].eq_ignore_ascii_case(b"xread") => {
+                self.refuse(&Error::NoLeader.into())
+            }
             Err(error) => self.refuse(&error.into()),
         }
     }
@@ -229,16 +232,15 @@ impl Call<'_> {
                 self.reply.is_vital = false;
             }
             Executed::Blocked(args, keys, timeout) => {
-                // A write is counted when the leader has its answer, but a read continues here.
-                if !self.session.command.is_some_and(has_effect) {
-                    self.count_executed();
-                }
                 let deadline = self.db.keys.now().saturating_add(timeout);
                 self.session.block(self.db, &slices(&args), &slices(&keys), deadline);
                 // A later request may have filled a key already.
                 keys.iter().for_each(|key| self.db.keys.signal_ready(key));
             }
-            Executed::Ready => return commands::run(self),
+            Executed::Resolved(args) => {
+                let Call { db, clients, session, reply, .. } = self;
+                return commands::run(&mut Call { db, clients, session, reply, args: &slices(&args) });
+            }
         }
         (self.session.tried, self.session.batch) = (None, Vec::new());
     }
@@ -255,11 +257,14 @@ impl Call<'_> {
         }
     }
 
-    fn refuse(&mut self, error: &ErrorReply) {
-        // A client that has not waited for this answer goes on, and its transaction must not be unguarded.
+    /// Lets a refused `WATCH` guard the transaction of a client that may not wait for its answer.
+    pub(super) fn keep_watching(&mut self) {
         if self.args[0].eq_ignore_ascii_case(b"watch") {
             self.args[1..].iter().for_each(|key| _ = self.session.watched.insert(&mut self.db.keys, key));
         }
+    }
+
+    fn refuse(&mut self, error: &ErrorReply) {
         self.end_transaction();
         (0..=std::mem::take(&mut self.session.batch).len()).for_each(|_| self.reply.error(error));
         (self.session.tried, self.session.is_current) = (None, false);
@@ -288,6 +293,11 @@ impl Executor {
 
     fn run(&mut self, db: &mut Db, proposal: Proposal, share: Duration) -> Executed {
         let Proposal { requests, sources, is_transaction, database: number, is_resp3, has_waited } = proposal;
+        if let ([request], false) = (&requests[..], is_transaction)
+            && request[0].eq_ignore_ascii_case(b"xread")
+        {
+            return Executed::Resolved(resolve_ids(db, &slices(request)));
+        }
         let (clients, reply) = (&mut self.clients, &mut Reply::default());
         let session = &mut Session {
             is_authenticated: true,
@@ -315,13 +325,10 @@ impl Executor {
             }
         }
         clients.scripts.offered.clear();
-        let is_read =
-            !is_transaction && requests.iter().all(|args| find(&args[0]).is_some_and(|it| !has_effect(it)));
         match session.unblock(db) {
             Some(it) => {
                 Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))
             }
-            None if is_read => Executed::Ready,
             None => Executed::Replied(
                 std::mem::take(&mut reply.bytes).into(),
                 session.database.index() as u8,

@@ -6,7 +6,7 @@ mod reading;
 
 use std::ops::RangeInclusive;
 
-pub(in crate::api::redis) use self::reading::{StreamWait, awaits_new_entries};
+pub(in crate::api::redis) use self::reading::{StreamWait, awaits_new_entries, resolve_ids};
 use super::{
     ADDS, Args, Call, Command, Flags, NO_KEY, NONE, ONE, Outcome, SYNTAX, read, subcommands, whole, write,
     wrong_number,

@@ -173,6 +173,16 @@ pub(in crate::api::redis) fn awaits_new_entries(args: Args<'_>) -> bool {
         .is_ok_and(|request| request.deadline.is_some() && request.ids.contains(&&b"$"[..]))
 }
 
+/// Returns a request with the last id of its stream for each `$`.
+pub(in crate::api::redis) fn resolve_ids(db: &Db, args: Args<'_>) -> Vec<Blob> {
+    let Request { keys, ids, .. } = Request::parse(args, 0).unwrap_or_default();
+    let resolved = keys.iter().zip(ids).map(|(key, text)| match (db.keys.stream(key), *text) {
+        (Ok(stream), b"$") => stream.map_or(Id::MIN, Stream::last_id).to_string().as_bytes().into(),
+        _ => Blob::from(*text),
+    });
+    args[..args.len() - ids.len()].iter().map(|argument| Blob::from(*argument)).chain(resolved).collect()
+}
+
 /// The entries for which a blocked request waits. Checking a key does not visit its other keys.
 pub(in crate::api::redis) enum StreamWait {
     /// Those after an id, for each key.
