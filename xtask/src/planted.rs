@@ -112,7 +112,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 15: any copy replaces a damaged snapshot", "shard_sync.rs", "!self.damaged.is_empty()", "false"),
     ("rule 16: a writer's earlier parts stay", "breaker.rs", "upload.is_by(writer)", "false"),
     ("rule 16: the parts of a live writer are removed", "breaker.rs", "upload.time + UPLOAD_TIMEOUT", "0"),
-    ("rule 16: parts are not counted", "shard_sync.rs", "!= number as usize", "== usize::MAX"),
+    ("rule 16: the parts of a loser stay", "breaker.rs", "has_lost ||", ""),
+    ("rule 16: parts are not counted", "shard_sync.rs", "!= pointer.parts() as usize", "== usize::MAX"),
     (
         "the breaker never opens",
         "breaker.rs",

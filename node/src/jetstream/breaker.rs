@@ -20,7 +20,7 @@ use rejoin::ReplicaId;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::stream::{Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream};
+use super::stream::{Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream, Upload};
 use crate::keyspace::sharding::Sharding;
 
 /// The first pause after a failure.
@@ -172,13 +172,24 @@ impl<S: Stream> Session<S> {
             .is_some_and(|(id, at)| *id == snapshot && at.elapsed() < REREAD_INTERVAL)
     }
 
-    /// Removes the parts that a writer has left since the latest pointer, and those of dead writers (rule 16).
-    /// Only a new snapshot would cover them, and they may have taken its room.
-    pub(crate) async fn remove_unfinished(&self, shard: usize, latest: u64, writer: ReplicaId) -> Result {
-        let mut uploads = self.stream.uploads(shard, latest).await?;
-        uploads.retain(|upload| upload.is_by(writer) || upload.time + UPLOAD_TIMEOUT <= self.now());
+    /// Removes the snapshots that have lost against the latest one, and those that a writer or a dead node has
+    /// begun since (rule 16). Only a new snapshot would cover them, and they may have taken its room.
+    pub(crate) async fn remove_unfinished(
+        &self,
+        shard: usize,
+        (latest, winner): (u64, Option<u128>),
+        writer: ReplicaId,
+    ) -> Result {
+        let mut uploads = self.stream.uploads(shard, winner.map_or(latest, Upload::replaced)).await?;
+        uploads.retain(|upload| {
+            let has_lost = Upload::replaced(upload.snapshot) < latest;
+            Some(upload.snapshot) != winner
+                && (has_lost || upload.is_by(writer) || upload.time + UPLOAD_TIMEOUT <= self.now())
+        });
         for upload in uploads {
-            // A newer pointer may name them.
+            // A pointer that has timed out may still be committed. An empty purge waits behind it in the log.
+            self.stream.remove_parts(shard, u128::MAX).await?;
+            // A newer pointer may name the parts.
             if self.stream.pointer(shard).await?.map_or(0, |pointer| pointer.sequence) == latest {
                 self.stream.remove_parts(shard, upload.snapshot).await?;
             }

@@ -441,12 +441,12 @@ impl Stream for Log {
             .map_err(failed)
     }
 
-    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>> {
+    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>> {
         // A search for the next message with a wildcard would read the whole stream from the disk.
         let parts = self.subjects(self.prefix("shards", shard) + ".part.*.*").await?;
         let ids = parts.iter().filter_map(|part| u128::from_str_radix(part.rsplit('.').nth(1)?, 16).ok());
         let mut uploads = Vec::new();
-        for snapshot in ids.filter(|id| Upload::replaces(*id, latest)).collect::<BTreeSet<_>>() {
+        for snapshot in ids.filter(|id| Upload::replaced(*id) >= since).collect::<BTreeSet<_>>() {
             let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
             let last = self.last(&self.parts(shard, snapshot)).await?;
             uploads.extend(last.map(|last| Upload { snapshot, time: last.time }));

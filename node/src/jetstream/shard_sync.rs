@@ -724,26 +724,25 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         bytes.fill().await?;
         let has_parts = bytes.len() > MAX_INLINE_BYTES;
         if has_parts {
-            bytes.keep_alive(self.session.remove_unfinished(shard, self.latest, writer)).await?;
+            let latest = (self.latest, self.pointer.as_ref().map(|pointer| pointer.snapshot));
+            bytes.keep_alive(self.session.remove_unfinished(shard, latest, writer)).await?;
         }
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
         let inline = bytes.take(if has_parts { 0 } else { MAX_INLINE_BYTES });
-        let (mut size, mut number) = (inline.len() as u64, 0);
-        while bytes.len() > 0 {
-            let part = bytes.take(MAX_MESSAGE_BYTES);
-            size += part.len() as u64;
-            bytes.keep_alive(stream.append(shard, Subject::Part { snapshot, number }, part)).await?;
-            bytes.fill().await?;
-            number += 1;
+        let sent = self.append_parts(snapshot, bytes).await;
+        // If the stream is full, other shards need the room.
+        if let Err(StreamError::Client(_)) = sent {
+            _ = stream.remove_parts(shard, snapshot).await;
         }
+        let size = sent? + inline.len() as u64;
         // Rule 14: the beginning of a delta must not be purged while its end may still come.
         let covers =
             self.fragments.first_after(self.latest).map_or(self.cursor, |first| self.cursor.min(first - 1));
         let pointer = Pointer { covers, version, snapshot, size, inline, earlier };
         // The stream may have gone back, or another node may have taken this one for dead.
-        if has_parts && stream.count_parts(shard, snapshot).await? != number as usize {
+        if has_parts && stream.count_parts(shard, snapshot).await? != pointer.parts() as usize {
             return Err(StreamError::LostSnapshot(shard));
         }
         // Rule 7: a snapshot that another node has written meanwhile may have other events.
@@ -758,5 +757,18 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         self.local.saved(size);
         Ok(())
+    }
+
+    /// Returns the size of all parts, in bytes.
+    async fn append_parts(&self, snapshot: u128, mut bytes: Buffer<'_>) -> Result<u64> {
+        let (mut size, mut number) = (0, 0);
+        while bytes.len() > 0 {
+            let (subject, part) = (Subject::Part { snapshot, number }, bytes.take(MAX_MESSAGE_BYTES));
+            size += part.len() as u64;
+            bytes.keep_alive(self.session.stream.append(self.shard, subject, part)).await?;
+            bytes.fill().await?;
+            number += 1;
+        }
+        Ok(size)
     }
 }

@@ -418,11 +418,11 @@ impl Stream for Log {
         self.remove(shard, |subject, _| is_part_of(subject, snapshot)).await
     }
 
-    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>> {
+    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>> {
         let read = |state: &mut State| {
             let parts =
                 state.shards.get(&shard).into_iter().flatten().filter_map(|(subject, part)| match *subject {
-                    Subject::Part { snapshot, .. } if Upload::replaces(snapshot, latest) => {
+                    Subject::Part { snapshot, .. } if Upload::replaced(snapshot) >= since => {
                         Some((snapshot, part.time))
                     }
                     _ => None,

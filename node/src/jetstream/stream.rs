@@ -130,8 +130,8 @@ pub(crate) trait Stream: 'static {
 
     async fn remove_parts(&self, shard: usize, snapshot: u128) -> Result;
 
-    /// Returns the snapshots that were begun to replace the pointer with a sequence number.
-    async fn uploads(&self, shard: usize, latest: u64) -> Result<Vec<Upload>>;
+    /// Returns the snapshots that were begun to replace the pointer with a sequence number, or a later one.
+    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>>;
 
     /// Removes all messages of a shard up to a sequence number.
     async fn purge(&self, shard: usize, last: u64) -> Result;
@@ -186,8 +186,8 @@ impl Upload {
         u128::from(latest) << 64 | u128::from(writer.as_u128() as u32) << 32 | u128::from(fastrand::u32(..))
     }
 
-    pub(crate) fn replaces(snapshot: u128, latest: u64) -> bool {
-        snapshot >> 64 == latest.into()
+    pub(crate) fn replaced(snapshot: u128) -> u64 {
+        (snapshot >> 64) as u64
     }
 
     pub(crate) fn is_by(&self, writer: ReplicaId) -> bool {

@@ -489,6 +489,19 @@ fn rule_16_the_parts_of_a_dead_writer_are_removed_and_those_of_a_live_one_stay()
 }
 
 #[test]
+fn rule_16_the_parts_that_have_lost_against_the_latest_snapshot_are_removed() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
+        let (winner, loser) = (subjects(servers)[0], Subject::Part { snapshot: 1, number: 0 });
+        servers.state().append(0, loser, vec![7]);
+        write(&oslo, "b", MAX_MESSAGE_BYTES).await;
+        assert!(is_part(winner));
+        assert_eq!([winner, loser].map(|part| subjects(servers).contains(&part)), [true, false]);
+    });
+}
+
+#[test]
 fn rule_16_no_pointer_names_parts_that_were_removed_meanwhile() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, RARELY).await;

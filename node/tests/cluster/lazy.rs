@@ -458,6 +458,20 @@ fn rule_16_a_snapshot_removes_the_unfinished_one_of_its_writer() {
 }
 
 #[test]
+fn rule_16_a_snapshot_that_does_not_fit_leaves_no_parts() {
+    let engine = Engine::start("too-large");
+    let (_node, mut client) = engine.node_with("--shards 1");
+    force_snapshot(&mut client);
+    let mut config = engine.request_of_stream("INFO", &json!({}))["config"].take();
+    config["max_bytes"] = 2_000_000.into();
+    assert!(engine.request_of_stream("UPDATE", &config)["error"].is_null());
+    assert!(client.ask(&format!("SET larger {}", "x".repeat(1 << 20))).contains("maximum bytes"));
+    eventually(|| {
+        Some(engine.first_parts().len()).filter(|count| *count == 1).ok_or_else(|| "two snapshots".into())
+    });
+}
+
+#[test]
 fn a_directory_with_some_shards_is_no_store_without_the_engine() {
     let engine = Engine::start("partial");
     let (node, mut client) = engine.node();
