@@ -20,7 +20,9 @@ use rejoin::ReplicaId;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::stream::{Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream, Upload};
+use super::stream::{
+    Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream, is_written_by, replaced_pointer,
+};
 use crate::keyspace::sharding::Sharding;
 
 /// The first pause after a failure.
@@ -177,21 +179,27 @@ impl<S: Stream> Session<S> {
     pub(crate) async fn remove_unfinished(
         &self,
         shard: usize,
-        (latest, winner): (u64, Option<u128>),
+        latest: u64,
+        winner: Option<u128>,
         writer: ReplicaId,
     ) -> Result {
-        let mut uploads = self.stream.uploads(shard, winner.map_or(latest, Upload::replaced)).await?;
-        uploads.retain(|upload| {
-            let has_lost = Upload::replaced(upload.snapshot) < latest;
-            Some(upload.snapshot) != winner
-                && (has_lost || upload.is_by(writer) || upload.time + UPLOAD_TIMEOUT <= self.now())
-        });
-        for upload in uploads {
+        let since = winner.map_or(latest, replaced_pointer);
+        let is_unfinished =
+            |snapshot: &u128| replaced_pointer(*snapshot) >= since && Some(*snapshot) != winner;
+        let is_old = |time: u64| time + UPLOAD_TIMEOUT <= self.now();
+        for snapshot in self.stream.snapshots(shard).await?.into_iter().filter(is_unfinished) {
+            let has_lost = replaced_pointer(snapshot) < latest;
+            let is_abandoned = has_lost
+                || is_written_by(snapshot, writer)
+                || self.stream.last_part_time(shard, snapshot).await?.is_some_and(is_old);
+            if !is_abandoned {
+                continue;
+            }
             // A pointer that has timed out may still be committed. An empty purge waits behind it in the log.
             self.stream.remove_parts(shard, u128::MAX).await?;
             // A newer pointer may name the parts.
             if self.stream.pointer(shard).await?.map_or(0, |pointer| pointer.sequence) == latest {
-                self.stream.remove_parts(shard, upload.snapshot).await?;
+                self.stream.remove_parts(shard, snapshot).await?;
             }
         }
         Ok(())

@@ -45,7 +45,7 @@ use self::documents::DOCUMENTS;
 use self::window::Window;
 use super::stream::{
     Delivery, Info, JetStream, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream,
-    StreamError, Subject, Upload,
+    StreamError, Subject,
 };
 use crate::config::Serve;
 use crate::error::Cause;
@@ -441,17 +441,15 @@ impl Stream for Log {
             .map_err(failed)
     }
 
-    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>> {
+    async fn snapshots(&self, shard: usize) -> Result<BTreeSet<u128>> {
         // A search for the next message with a wildcard would read the whole stream from the disk.
         let parts = self.subjects(self.prefix("shards", shard) + ".part.*.*").await?;
-        let ids = parts.iter().filter_map(|part| u128::from_str_radix(part.rsplit('.').nth(1)?, 16).ok());
-        let mut uploads = Vec::new();
-        for snapshot in ids.filter(|id| Upload::replaced(*id) >= since).collect::<BTreeSet<_>>() {
-            let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
-            let last = self.last(&self.parts(shard, snapshot)).await?;
-            uploads.extend(last.map(|last| Upload { snapshot, time: last.time }));
-        }
-        Ok(uploads)
+        Ok(parts.iter().filter_map(|part| u128::from_str_radix(part.rsplit('.').nth(1)?, 16).ok()).collect())
+    }
+
+    async fn last_part_time(&self, shard: usize, snapshot: u128) -> Result<Option<u64>> {
+        let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
+        Ok(self.last(&self.parts(shard, snapshot)).await?.map(|part| part.time))
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {

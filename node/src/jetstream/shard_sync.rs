@@ -33,7 +33,7 @@ use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
-    StreamError, Subject, Upload,
+    StreamError, Subject, new_snapshot_id,
 };
 use crate::keyspace::entry::Keys;
 
@@ -720,12 +720,12 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     async fn upload(&mut self, Snapshot { mut bytes, version, deltas }: Snapshot<'_, L::Data>) -> Result {
         let writer = self.local.merge(|replica| replica.id()).await?;
         let (stream, shard, snapshot) =
-            (&self.session.stream, self.shard, Upload::new_id(self.latest, writer));
+            (&self.session.stream, self.shard, new_snapshot_id(self.latest, writer));
         bytes.fill().await?;
         let has_parts = bytes.len() > MAX_INLINE_BYTES;
         if has_parts {
-            let latest = (self.latest, self.pointer.as_ref().map(|pointer| pointer.snapshot));
-            bytes.keep_alive(self.session.remove_unfinished(shard, latest, writer)).await?;
+            let winner = self.pointer.as_ref().map(|pointer| pointer.snapshot);
+            bytes.keep_alive(self.session.remove_unfinished(shard, self.latest, winner, writer)).await?;
         }
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;

@@ -8,7 +8,7 @@
 
 mod node;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 pub(crate) use self::node::{Node, Shard};
 use super::stream::{
     Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
-    Subject, Upload, stream_of,
+    Subject, stream_of,
 };
 use crate::keyspace::entry::Keys;
 
@@ -418,17 +418,18 @@ impl Stream for Log {
         self.remove(shard, |subject, _| is_part_of(subject, snapshot)).await
     }
 
-    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>> {
+    async fn snapshots(&self, shard: usize) -> Result<BTreeSet<u128>> {
         let read = |state: &mut State| {
-            let parts =
-                state.shards.get(&shard).into_iter().flatten().filter_map(|(subject, part)| match *subject {
-                    Subject::Part { snapshot, .. } if Upload::replaced(snapshot) >= since => {
-                        Some((snapshot, part.time))
-                    }
-                    _ => None,
-                });
-            let last: BTreeMap<_, _> = parts.collect();
-            (last.into_iter().map(|(snapshot, time)| Upload { snapshot, time }).collect(), 0)
+            let all = state.shards.get(&shard).into_iter().flatten();
+            (all.filter_map(|(subject, _)| snapshot_of(*subject)).collect(), 0)
+        };
+        self.request(Operation::Other, 0, read).await
+    }
+
+    async fn last_part_time(&self, shard: usize, snapshot: u128) -> Result<Option<u64>> {
+        let read = |state: &mut State| {
+            let mut all = state.shards.get(&shard).into_iter().flatten();
+            (all.rfind(|(subject, _)| is_part_of(*subject, snapshot)).map(|(_, part)| part.time), 0)
         };
         self.request(Operation::Other, 0, read).await
     }
@@ -439,5 +440,9 @@ impl Stream for Log {
 }
 
 fn is_part_of(subject: Subject, snapshot: u128) -> bool {
-    matches!(subject, Subject::Part { snapshot: other, .. } if other == snapshot)
+    snapshot_of(subject) == Some(snapshot)
+}
+
+fn snapshot_of(subject: Subject) -> Option<u128> {
+    if let Subject::Part { snapshot, .. } = subject { Some(snapshot) } else { None }
 }

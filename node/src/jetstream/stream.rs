@@ -14,6 +14,7 @@
 //! All subjects of a shard are in one stream, so that they go back together when servers lose their
 //! latest writes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::stream::LocalBoxStream;
@@ -130,8 +131,11 @@ pub(crate) trait Stream: 'static {
 
     async fn remove_parts(&self, shard: usize, snapshot: u128) -> Result;
 
-    /// Returns the snapshots that were begun to replace the pointer with a sequence number, or a later one.
-    async fn uploads(&self, shard: usize, since: u64) -> Result<Vec<Upload>>;
+    /// Returns the snapshots that have parts, also those that no pointer names.
+    async fn snapshots(&self, shard: usize) -> Result<BTreeSet<u128>>;
+
+    /// Returns the time of the last part of a snapshot.
+    async fn last_part_time(&self, shard: usize, snapshot: u128) -> Result<Option<u64>>;
 
     /// Removes all messages of a shard up to a sequence number.
     async fn purge(&self, shard: usize, last: u64) -> Result;
@@ -172,27 +176,18 @@ pub(crate) struct Message {
     pub(crate) payload: Vec<u8>,
 }
 
-/// The parts of a snapshot, which may have no pointer yet.
-pub(crate) struct Upload {
-    pub(crate) snapshot: u128,
-    /// The time of the last part.
-    pub(crate) time: u64,
+/// Returns the name of a new snapshot: the sequence number of the pointer that it replaces, 32 bits of its writer,
+/// and 32 random ones. So a list of subjects tells which parts no pointer names.
+pub(crate) fn new_snapshot_id(latest: u64, writer: ReplicaId) -> u128 {
+    u128::from(latest) << 64 | u128::from(writer.as_u128() as u32) << 32 | u128::from(fastrand::u32(..))
 }
 
-impl Upload {
-    /// Returns the name of a new snapshot: the sequence number of the pointer that it replaces, 32 bits of its writer,
-    /// and 32 random ones. So a list of subjects tells which parts no pointer names.
-    pub(crate) fn new_id(latest: u64, writer: ReplicaId) -> u128 {
-        u128::from(latest) << 64 | u128::from(writer.as_u128() as u32) << 32 | u128::from(fastrand::u32(..))
-    }
+pub(crate) fn replaced_pointer(snapshot: u128) -> u64 {
+    (snapshot >> 64) as u64
+}
 
-    pub(crate) fn replaced(snapshot: u128) -> u64 {
-        (snapshot >> 64) as u64
-    }
-
-    pub(crate) fn is_by(&self, writer: ReplicaId) -> bool {
-        (self.snapshot >> 32) as u32 == writer.as_u128() as u32
-    }
+pub(crate) fn is_written_by(snapshot: u128, writer: ReplicaId) -> bool {
+    (snapshot >> 32) as u32 == writer.as_u128() as u32
 }
 
 /// A message that a subscriber receives.

@@ -72,7 +72,7 @@ impl Operation for Execution<'_> {
     }
 
     fn must_yield(&self) -> bool {
-        self.clients.scripts.must_yield() && self.session.runs_script(self.args[0])
+        self.session.must_yield(self.clients, self.args[0])
     }
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
@@ -310,8 +310,11 @@ impl Connections {
 }
 
 impl Session {
-    /// Returns true if a command would run a script now.
-    pub(super) fn runs_script(&self, name: &[u8]) -> bool {
+    /// Returns true if a command would run a script, and those of this iteration have had their time.
+    pub(super) fn must_yield(&self, clients: &Clients, name: &[u8]) -> bool {
+        if !clients.scripts.must_yield() {
+            return false;
+        }
         let has = |name: &[u8], flag| find(name).is_some_and(|command| command.has(flag));
         match &self.transaction {
             Some(all) => has(name, Flags::EXEC) && all.requests.iter().any(|it| has(&it[0], Flags::SCRIPT)),

@@ -132,7 +132,10 @@ impl Call<'_> {
             _ => return commands::run(self),
         };
         // The request had arrived when an earlier one was sent, whose entry is applied.
-        if self.session.is_current && matches!(write, Ok(None)) && !self.must_yield() {
+        if self.session.is_current
+            && matches!(write, Ok(None))
+            && !self.session.must_yield(self.clients, self.args[0])
+        {
             return commands::run(self);
         }
         match write.map(|write| self.db.submit(self.session.ticket(), write, deadline)) {
@@ -149,10 +152,6 @@ impl Call<'_> {
             }
             Err(error) => self.refuse(&error),
         }
-    }
-
-    fn must_yield(&self) -> bool {
-        self.clients.scripts.must_yield() && self.session.runs_script(self.args[0])
     }
 
     /// Sends the writes of a batch that was too large one by one. Nothing was done, and each may fit alone.
@@ -199,7 +198,7 @@ impl Call<'_> {
     pub(super) fn end_strong(&mut self, decided: Result<Answer, Error>, deadline: u64) {
         match decided {
             // The node catches up with the log before the next script, so that other clients get their answers.
-            Ok(Answer::Read) if self.must_yield() => self.begin_strong(),
+            Ok(Answer::Read) if self.session.must_yield(self.clients, self.args[0]) => self.begin_strong(),
             Ok(Answer::Read) => commands::run(self),
             Ok(Answer::Stale) => self.propose(deadline),
             Ok(Answer::Done(answer)) => match decode(&answer).ok().flatten() {
