@@ -22,6 +22,7 @@
 //! snapshots    snapshots that are written and joined in slices
 //! buffer       reads the bytes of a snapshot ahead
 //! fragments    deltas that take several messages
+//! sweep        removes unfinished snapshots from a full stream
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
 //! ```
@@ -38,6 +39,7 @@ pub(crate) mod shard_sync;
 pub(crate) mod simulated;
 pub(crate) mod snapshots;
 pub(crate) mod stream;
+pub(crate) mod sweep;
 #[cfg(test)]
 mod tests;
 

@@ -113,6 +113,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 16: a writer's earlier parts stay", "breaker.rs", "is_written_by(snapshot, writer)", "false"),
     ("rule 16: the parts of a live writer are removed", "breaker.rs", "time + UPLOAD_TIMEOUT", "0"),
     ("rule 16: the parts of a loser stay", "breaker.rs", "replaced_pointer(snapshot) < latest", "false"),
+    ("rule 16: a full stream is not swept", "shard_sync.rs", "breaker.refused.notify_one()", "()"),
     ("rule 16: parts are not counted", "shard_sync.rs", "!= pointer.parts() as usize", "== usize::MAX"),
     (
         "the breaker never opens",

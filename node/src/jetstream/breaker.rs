@@ -69,11 +69,13 @@ pub(crate) struct Breaker<S> {
     pub(crate) state: watch::Sender<Option<Result<Rc<Session<S>>>>>,
     /// Asks for a probe now, because an operation has failed.
     pub(crate) probe_now: Notify,
+    /// Asks for a sweep, because the stream has refused a request, and may be full.
+    pub(super) refused: Notify,
 }
 
 impl<S: Stream> Breaker<S> {
     pub(crate) fn new(times: Times) -> Self {
-        Breaker { times, state: watch::Sender::new(None), probe_now: Notify::new() }
+        Breaker { times, state: watch::Sender::new(None), probe_now: Notify::new(), refused: Notify::new() }
     }
 
     /// Probes a stream for as long as the node runs.
@@ -181,7 +183,7 @@ impl<S: Stream> Session<S> {
         shard: usize,
         latest: u64,
         winner: Option<u128>,
-        writer: ReplicaId,
+        writer: Option<ReplicaId>,
     ) -> Result {
         let since = winner.map_or(latest, replaced_pointer);
         let is_unfinished =
@@ -190,7 +192,7 @@ impl<S: Stream> Session<S> {
         for snapshot in self.stream.snapshots(shard).await?.into_iter().filter(is_unfinished) {
             let has_lost = replaced_pointer(snapshot) < latest;
             let is_abandoned = has_lost
-                || is_written_by(snapshot, writer)
+                || writer.is_some_and(|writer| is_written_by(snapshot, writer))
                 || self.stream.last_part_time(shard, snapshot).await?.is_some_and(is_old);
             if !is_abandoned {
                 continue;

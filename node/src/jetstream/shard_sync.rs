@@ -233,6 +233,9 @@ async fn keep_in<S: Stream>(
         };
         if let Err(problem) = round.await {
             breaker.probe_now.notify_one();
+            if let StreamError::Client(_) = problem {
+                breaker.refused.notify_one();
+            }
             // A single failure is usual when a server stops, and clients need not notice it.
             if pause > FIRST_PAUSE {
                 local.report(Report::Failed(problem)).await;
@@ -725,7 +728,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         let has_parts = bytes.len() > MAX_INLINE_BYTES;
         if has_parts {
             let winner = self.pointer.as_ref().map(|pointer| pointer.snapshot);
-            bytes.keep_alive(self.session.remove_unfinished(shard, self.latest, winner, writer)).await?;
+            bytes
+                .keep_alive(self.session.remove_unfinished(shard, self.latest, winner, Some(writer)))
+                .await?;
         }
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;

@@ -9,6 +9,7 @@
 mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use super::stream::{
     Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
     Subject, stream_of,
 };
+use crate::error::Cause;
 use crate::keyspace::entry::Keys;
 
 /// The time of a message between a node and JetStream.
@@ -64,6 +66,7 @@ impl Servers {
             begun: Instant::now(),
             busy_until: Instant::now(),
             traffic: Traffic::default(),
+            max_bytes: None,
             epoch: 0,
             heads: BTreeMap::new(),
             shards: BTreeMap::new(),
@@ -125,6 +128,8 @@ pub(super) struct State {
     /// The time at which the queue will be empty.
     busy_until: Instant,
     traffic: Traffic,
+    /// The size of all payloads beyond which deltas and parts are refused.
+    pub(super) max_bytes: Option<usize>,
     /// The number of times that the streams were deleted.
     epoch: u64,
     heads: BTreeMap<usize, Head>,
@@ -185,6 +190,10 @@ impl State {
         self.epoch += 1;
         self.heads.clear();
         self.shards.clear();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.shards.values().flatten().map(|(_, message)| message.payload.len()).sum()
     }
 
     fn now(&self) -> u64 {
@@ -387,8 +396,11 @@ impl Stream for Log {
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
-        self.request(Operation::Append, payload.len(), |state| (state.append(shard, subject, payload), 0))
-            .await
+        let appended = self.request(Operation::Append, payload.len(), |state| {
+            let fits = state.max_bytes.is_none_or(|max| state.bytes() + payload.len() <= max);
+            (fits.then(|| state.append(shard, subject, payload)), 0)
+        });
+        appended.await?.ok_or_else(|| StreamError::Client(Cause::new(io::Error::other("the stream is full"))))
     }
 
     async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {

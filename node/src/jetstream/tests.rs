@@ -1,6 +1,7 @@
 //! The rules for shards in JetStream, in virtual time. `cargo xtask planted` breaks each rule, to
 //! show that its test then fails.
 
+mod damage;
 mod store;
 
 use std::rc::Rc;

@@ -21,6 +21,7 @@ use crate::jetstream::shard_cache::{DiskCopy, Orders, ShardCache};
 use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
 use crate::jetstream::snapshots::POLL_INTERVAL;
 use crate::jetstream::stream::{JetStream, SHARDS_IN_STREAM, Stream, StreamError, Subject, stream_of};
+use crate::jetstream::sweep::sweep;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
@@ -128,7 +129,11 @@ async fn run<E: JetStream>(
         breakers.push(breaker.clone());
         let shards = first..handle.sharding.count().min(first + SHARDS_IN_STREAM);
         tasks.spawn_local(async move {
-            tokio::join!(breaker.probe(&*jetstream, number), audit_closed(&breaker, &handle, shards));
+            tokio::join!(
+                breaker.probe(&*jetstream, number),
+                audit_closed(&breaker, &handle, shards),
+                sweep(&breaker, handle.sharding, number)
+            );
         });
     }
     tasks.spawn_local(follow_clock(breakers[stream_of(CLUSTER)].clone(), handle.clone()));

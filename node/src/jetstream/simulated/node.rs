@@ -20,6 +20,7 @@ use crate::config::Serve;
 use crate::jetstream::breaker::{Breaker, Times};
 use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
 use crate::jetstream::stream::{Result, SHARDS_IN_STREAM, stream_of};
+use crate::jetstream::sweep::sweep;
 use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::Sharding;
 use crate::keyspace::slices::SHARD_SLICE_BYTES;
@@ -47,6 +48,8 @@ impl Node {
             let (breaker, (tasks, started)) = (Rc::new(Breaker::new(times)), mpsc::unbounded_channel());
             let (probing, connection) = (breaker.clone(), connection.clone());
             _ = tasks.send(async move { probing.probe(&connection, number).await }.boxed_local());
+            let sweeping = breaker.clone();
+            _ = tasks.send(async move { sweep(&sweeping, sharding, number).await }.boxed_local());
             spawn_local(run_in_order(started));
             (breaker, tasks)
         };

@@ -1,0 +1,36 @@
+//! Damaged and unfinished snapshots, in virtual time.
+
+use super::*;
+use crate::jetstream::stream::Message;
+
+#[test]
+fn rule_16_a_full_stream_loses_the_parts_of_a_dead_writer_and_none_that_a_pointer_names() {
+    let damaged = Pointer { inline: vec![0xff; 40], ..Pointer::default() }.encode();
+    for latest in [None, Some(vec![0xff; 40]), Some(damaged)] {
+        simulate(async |servers| {
+            for key in ["a", "b"] {
+                write(&following(servers, RARELY).await.1, key, MAX_MESSAGE_BYTES).await;
+            }
+            if let Some(payload) = latest {
+                servers.state().append(0, Subject::Pointer, payload);
+            }
+            let (named, snapshot) = (subjects(servers), u128::from(last_pointer(servers).sequence) << 64);
+            servers.state().append(0, Subject::Part { snapshot, number: 0 }, vec![7; 1_000]);
+            let bytes = servers.state().bytes();
+            servers.state().max_bytes = Some(bytes);
+
+            // No node has shard 0 open.
+            let node = Node::with_times(servers, Sharding::SIXTEEN, TIMES);
+            let other = node.open(1);
+            write(&other, "c", 1).await;
+            sleep(Duration::from_millis(UPLOAD_TIMEOUT).mul_f64(0.9)).await;
+            assert!(servers.version(1).is_empty(), "the writer may still be alive");
+            within(3 * TIMES.audit, || !servers.version(1).is_empty()).await;
+            assert_eq!(subjects(servers), named);
+        });
+    }
+}
+
+fn last_pointer(servers: &Servers) -> Message {
+    servers.state().messages(0, Subject::Pointer).next_back().unwrap().clone()
+}
