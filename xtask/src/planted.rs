@@ -110,6 +110,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 14: a void delta counts", "fragments.rs", "(first..sequence).contains(&pointer)", "false"),
     ("rule 14: the tail is older than the pointer", "shard_sync.rs", "!self.fragments.is_empty()", "false"),
     ("rule 15: any copy replaces a damaged snapshot", "shard_sync.rs", "!self.damaged.is_empty()", "false"),
+    ("rule 15: any copy replaces garbage", "breaker.rs", "|pointer| pointer.version", "|_| Version::new()"),
     ("rule 16: a writer's earlier parts stay", "breaker.rs", "is_written_by(snapshot, writer)", "false"),
     ("rule 16: the parts of a live writer are removed", "breaker.rs", "time + UPLOAD_TIMEOUT", "0"),
     ("rule 16: the parts of a loser stay", "breaker.rs", "replaced_pointer(snapshot) < latest", "false"),

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rejoin::ReplicaId;
+use rejoin::{ReplicaId, Version};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -174,6 +174,17 @@ impl<S: Stream> Session<S> {
             .borrow()
             .get(&shard)
             .is_some_and(|(id, at)| *id == snapshot && at.elapsed() < REREAD_INTERVAL)
+    }
+
+    /// Returns the version of the last pointer of a shard that can be decoded (rule 15).
+    pub(crate) async fn last_decodable_version(&self, shard: usize) -> Result<Version> {
+        let (mut version, mut after) = (Version::new(), 0);
+        // JetStream only searches forwards.
+        while let Some(message) = self.stream.pointer_after(shard, after).await? {
+            version = Pointer::decode(&message).map_or(version, |pointer| pointer.version);
+            after = message.sequence;
+        }
+        Ok(version)
     }
 
     /// Removes the snapshots that have lost against the latest one, and those that a writer or a dead node has

@@ -390,6 +390,10 @@ impl Stream for Log {
         self.last(&self.subject(shard, Subject::Pointer)).await
     }
 
+    async fn pointer_after(&self, shard: usize, after: u64) -> Result<Option<Message>> {
+        self.get(json!({ "next_by_subj": self.subject(shard, Subject::Pointer), "seq": after + 1 })).await
+    }
+
     fn deltas(&self, shard: usize, after: u64, pace: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>> {
         let subject = self.subject(shard, Subject::Delta);
         let batches = async move {

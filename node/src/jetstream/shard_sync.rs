@@ -594,7 +594,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         {
             (self.latest, self.pointer, self.damaged, self.tail) =
                 (message.sequence, None, Version::new(), 0);
-            let Some(pointer) = Pointer::decode(&message) else { continue };
+            let Some(pointer) = Pointer::decode(&message) else {
+                self.damaged = self.session.last_decodable_version(self.shard).await?;
+                continue;
+            };
             if self.read_snapshot(&pointer).await? {
                 self.held.union(&pointer.version);
                 self.cursor = self.cursor.max(pointer.covers);

@@ -387,6 +387,14 @@ impl Stream for Log {
         self.last(shard, Subject::Pointer).await
     }
 
+    async fn pointer_after(&self, shard: usize, after: u64) -> Result<Option<Message>> {
+        let read = |state: &mut State| {
+            let next = state.messages(shard, Subject::Pointer).find(|message| message.sequence > after);
+            (next.cloned(), next.map_or(0, |message| message.payload.len()))
+        };
+        self.request(Operation::Other, 0, read).await
+    }
+
     fn deltas(&self, shard: usize, after: u64, _: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>> {
         let batches = try_unfold(Some(after), move |after| async move {
             let Some(after) = after else { return Ok(None) };

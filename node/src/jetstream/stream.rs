@@ -114,6 +114,9 @@ pub(crate) trait Stream: 'static {
     /// Returns the latest pointer of a shard, as the leader has it (rule 4).
     async fn pointer(&self, shard: usize) -> Result<Option<Message>>;
 
+    /// Returns the first pointer of a shard after a sequence number.
+    async fn pointer_after(&self, shard: usize, after: u64) -> Result<Option<Message>>;
+
     /// Returns the deltas of a shard after a sequence number, up to the last one that the leader
     /// has, in one or more batches of up to about [`MAX_BUFFERED_BYTES`]. Deltas that were removed are skipped without notice.
     fn deltas(&self, shard: usize, after: u64, pace: Pace) -> LocalBoxStream<'_, Result<Vec<Message>>>;

@@ -31,6 +31,25 @@ fn rule_16_a_full_stream_loses_the_parts_of_a_dead_writer_and_none_that_a_pointe
     }
 }
 
+#[test]
+fn rule_15_a_stale_copy_does_not_replace_a_pointer_that_cannot_be_decoded() {
+    simulate(async |servers| {
+        let ((stale, lima), (full, oslo)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        write(&lima, "a", MAX_MESSAGE_BYTES).await;
+        stale.cut();
+        write(&oslo, "b", MAX_MESSAGE_BYTES).await;
+        full.cut();
+        servers.state().append(0, Subject::Pointer, vec![0xff; 40]);
+        let garbage = servers.state().append(0, Subject::Pointer, Vec::new());
+        stale.reconnect();
+        sleep(3 * TIMES.audit + TIMES.sync).await;
+        assert!(lima.has_failed.get() && last_pointer(servers).sequence == garbage);
+        full.reconnect();
+        within(TIMES.audit, || keys(&lima) == ["a", "b"]).await;
+    });
+}
+
 fn last_pointer(servers: &Servers) -> Message {
     servers.state().messages(0, Subject::Pointer).next_back().unwrap().clone()
 }
