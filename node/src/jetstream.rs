@@ -21,6 +21,7 @@
 //! shard_sync   a task that keeps one open shard in step with its stream
 //! snapshots    snapshots that are written and joined in slices
 //! buffer       reads the bytes of a snapshot ahead
+//! parts        the messages of a large snapshot, with their checksums
 //! fragments    deltas that take several messages
 //! sweep        removes unfinished snapshots from a full stream
 //! shard_cache  the state of each shard, in the event loop
@@ -33,6 +34,7 @@ mod fragments;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
 mod opening;
+mod parts;
 pub(crate) mod shard_cache;
 pub(crate) mod shard_sync;
 #[cfg(any(test, feature = "demo"))]

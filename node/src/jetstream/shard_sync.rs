@@ -31,6 +31,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
+use super::parts::{append_parts, read_part};
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
     StreamError, Subject, new_snapshot_id,
@@ -639,7 +640,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     async fn join_snapshot(&self, pointer: &Pointer) -> Result<bool> {
-        let part = |number| self.session.stream.part(self.shard, pointer.snapshot, number);
+        let part = |number| read_part(&self.session.stream, self.shard, pointer.snapshot, number);
         // No request is in flight between two groups. It would keep the window from others while the join waits.
         let groups = iter(0..pointer.parts())
             .chunks(MAX_PARTS)
@@ -739,7 +740,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         bytes.keep_alive(self.append_all(deltas)).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
         let inline = bytes.take(if has_parts { 0 } else { MAX_INLINE_BYTES });
-        let sent = self.append_parts(snapshot, bytes).await;
+        let sent = append_parts(stream, shard, snapshot, bytes).await;
         // If the stream is full, other shards need the room.
         if let Err(StreamError::Client(_)) = sent {
             _ = stream.remove_parts(shard, snapshot).await;
@@ -765,18 +766,5 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         self.local.saved(size);
         Ok(())
-    }
-
-    /// Returns the size of all parts, in bytes.
-    async fn append_parts(&self, snapshot: u128, mut bytes: Buffer<'_>) -> Result<u64> {
-        let (mut size, mut number) = (0, 0);
-        while bytes.len() > 0 {
-            let (subject, part) = (Subject::Part { snapshot, number }, bytes.take(MAX_MESSAGE_BYTES));
-            size += part.len() as u64;
-            bytes.keep_alive(self.session.stream.append(self.shard, subject, part)).await?;
-            bytes.fill().await?;
-            number += 1;
-        }
-        Ok(size)
     }
 }

@@ -27,6 +27,9 @@ use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 /// The largest message, in bytes. JetStream accepts a megabyte by default, with headers.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 512 << 10;
+/// The bytes of a snapshot in one part, and those of the checksum after them.
+pub(crate) const PART_BYTES: usize = MAX_MESSAGE_BYTES - CHECKSUM_BYTES;
+pub(crate) const CHECKSUM_BYTES: usize = 8;
 /// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
 pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The bytes of a snapshot or of a tail that are in memory at a time. The next ones are read once these are used.
@@ -227,7 +230,7 @@ pub(crate) struct Pointer {
 impl Pointer {
     /// Returns the number of parts.
     pub(crate) fn parts(&self) -> u32 {
-        if self.inline.is_empty() { self.size.div_ceil(MAX_MESSAGE_BYTES as u64) as u32 } else { 0 }
+        if self.inline.is_empty() { self.size.div_ceil(PART_BYTES as u64) as u32 } else { 0 }
     }
 
     pub(crate) fn encode(self) -> Vec<u8> {

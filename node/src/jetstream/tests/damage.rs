@@ -50,6 +50,20 @@ fn rule_15_a_stale_copy_does_not_replace_a_pointer_that_cannot_be_decoded() {
     });
 }
 
+#[test]
+fn an_altered_part_is_not_served() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        let text: Vec<u8> = (0..MAX_MESSAGE_BYTES).map(|_| fastrand::u8(..)).collect();
+        oslo.write("a", &text);
+        sleep(SECOND).await;
+        servers.state().shards.get_mut(&0).unwrap()[0].1.payload[MAX_MESSAGE_BYTES / 2] ^= 1;
+        let (_node, lima) = opening(servers, TIMES);
+        within(2 * TIMES.audit, || lima.is_ready()).await;
+        assert!(lima.read("a") == Some(text));
+    });
+}
+
 fn last_pointer(servers: &Servers) -> Message {
     servers.state().messages(0, Subject::Pointer).next_back().unwrap().clone()
 }
