@@ -60,6 +60,8 @@ const SUBSCRIBING: Duration = Duration::from_millis(500);
 /// The longest wait for a turn to read ahead. With distant servers, one at a time would not keep up.
 const QUEUEING: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// The pause after an audit that has found a damaged snapshot, as a multiple of its duration. Each reads the whole tail.
+const DAMAGE_PAUSE_FACTOR: u32 = 50;
 
 /// The data of a shard: keys, or one document.
 pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
@@ -220,6 +222,7 @@ async fn keep_in<S: Stream>(
 ) {
     let (mut pause, mut next) = (FIRST_PAUSE, None);
     loop {
+        let begun = Instant::now();
         let round = async {
             let mut sync = match next.take() {
                 Some(sync) => sync,
@@ -239,6 +242,9 @@ async fn keep_in<S: Stream>(
             }
             // A single failure is usual when a server stops, and clients need not notice it.
             if pause > FIRST_PAUSE {
+                if let StreamError::DamagedSnapshot { .. } = problem {
+                    pause = pause.max(breaker.times.audit.min(begun.elapsed() * DAMAGE_PAUSE_FACTOR));
+                }
                 local.report(Report::Failed(problem)).await;
             }
             sleep(jittered(pause)).await;

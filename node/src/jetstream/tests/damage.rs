@@ -64,6 +64,30 @@ fn an_altered_part_is_not_served() {
     });
 }
 
+#[test]
+fn a_stale_copy_seldom_reads_the_tail_of_a_damaged_snapshot() {
+    simulate(async |servers| {
+        let ((stale, lima), (full, oslo)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        write(&lima, "a", 1).await;
+        stale.cut();
+        write(&oslo, "b", MAX_MESSAGE_BYTES).await;
+        full.cut();
+        servers.state().remove(0, |subject, _| is_part(subject));
+        for _ in 0..80 {
+            servers.state().append(0, Subject::Delta, vec![0xff; MAX_MESSAGE_BYTES]);
+        }
+        stale.reconnect();
+        sleep(TIMES.audit).await;
+        let before = servers.traffic().bytes;
+        sleep(TIMES.audit).await;
+        let reads = (servers.traffic().bytes - before) / servers.state().bytes() as u64;
+        assert!(lima.has_failed.get() && reads < 8, "{reads}");
+        full.reconnect();
+        within(TIMES.audit, || keys(&lima) == ["a", "b"]).await;
+    });
+}
+
 fn last_pointer(servers: &Servers) -> Message {
     servers.state().messages(0, Subject::Pointer).next_back().unwrap().clone()
 }
