@@ -18,7 +18,7 @@ use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::quorum::MAX_WAITING;
 use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, free_aside};
 use crate::system::resident;
 use crate::ticket::Ticket;
 
@@ -306,7 +306,14 @@ impl Memory<'_> {
         };
         // If the disk fails here, the shard is still in memory.
         let failed = |error| OpenError::Close(shard, error);
-        let is_stored = self.disk.compact_some(shard, self.keys.replica_mut(shard)).map_err(failed)?;
+        // After a restart, any events on the disk would count as a copy.
+        let is_partial = copy == DiskCopy::Absent && !version.is_empty();
+        let is_stored = if is_partial {
+            self.disk.remove(shard).map(|()| true)
+        } else {
+            self.disk.compact_some(shard, self.keys.replica_mut(shard))
+        };
+        let is_stored = is_stored.map_err(failed)?;
         // A shard that clients open for moments must not postpone its purge each time.
         let purge_at = &mut self.cache.all[shard].purge_at;
         *purge_at = self
@@ -316,7 +323,9 @@ impl Memory<'_> {
         let replica = self.keys.unload(shard);
         (self.cache.all[shard].loaded, self.cache.all[shard].copy) = (None, copy);
         self.cache.counts.closed += 1;
-        if is_stored {
+        if is_partial {
+            free_aside(replica);
+        } else if is_stored {
             self.disk.release(shard, replica).map_err(failed)?;
         } else {
             self.disk.release_later(shard, replica);

@@ -224,6 +224,13 @@ impl Disk {
         Ok(is_done)
     }
 
+    /// Deletes a shard. Its replica must then be dropped instead of released.
+    pub(crate) fn remove(&mut self, shard: usize) -> Result<(), FolderError> {
+        self.folder.as_mut().map_or(Ok(()), |folder| folder.remove(&name(shard)))?;
+        self.marks.remove(&shard);
+        Ok(())
+    }
+
     /// Drops a shard, so that it can be recovered again.
     pub(crate) fn release(&mut self, shard: usize, replica: Replica<Keys>) -> Result<(), FolderError> {
         let Some(folder) = &mut self.folder else { return Ok(()) };
@@ -444,7 +451,7 @@ pub(crate) fn name(root: usize) -> String {
 }
 
 /// Drops a large value on a thread of its own.
-fn free_aside(value: impl Send + 'static) {
+pub(crate) fn free_aside(value: impl Send + 'static) {
     // Without a thread, the closure is dropped here.
     _ = std::thread::Builder::new().name("free".into()).spawn(move || drop(value));
 }

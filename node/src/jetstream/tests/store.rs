@@ -48,10 +48,19 @@ impl Node {
     }
 
     fn start_at(servers: Servers, is_lazy: bool, stalled: Option<Operation>, settings: Settings) -> Self {
-        let disk = SimulatedDisk::default();
-        let (connection, options) =
-            (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
+        let connection = servers.connect();
         connection.line().stalled = stalled;
+        Node::start_on(SimulatedDisk::default(), servers, connection, is_lazy, settings)
+    }
+
+    fn start_on(
+        disk: SimulatedDisk,
+        servers: Servers,
+        connection: Connection,
+        is_lazy: bool,
+        settings: Settings,
+    ) -> Self {
+        let options = Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() };
         let jetstream = connection.clone();
         let thread = Thread::spawn(&options, async move || Ok((jetstream, Sharding::SIXTEEN))).unwrap();
         let (folder, mut keys) = recover(&disk, is_lazy);
@@ -298,6 +307,13 @@ async fn a_snapshot_without_its_tail_is_no_copy() {
     });
     until(async || reader.phase().await.is_none()).await;
     assert!(first.is_err() && reader.handle.open(&[0], None).await.is_err());
+
+    let (disk, connection) = (reader.disk.crash(|len| len), writer.servers.connect());
+    connection.line().loss = 1.0;
+    let restarted = Node::start_on(disk, writer.servers.clone(), connection, true, Settings::default());
+    assert!(restarted.handle.open(&[0], None).await.is_err());
+    restarted.handle.stop().await;
+
     *reader.connection.line() = Line::default();
     until(async || reader.handle.open(&[0], None).await.is_ok()).await;
     reader.handle.stop().await;
