@@ -37,6 +37,8 @@ pub(crate) const MAX_BUFFERED_BYTES: usize = if cfg!(test) { 1 << 20 } else { 16
 /// The maximum number of shards in one stream. A stream has one leader, and must fit on the disk of
 /// one server.
 pub(crate) const SHARDS_IN_STREAM: usize = 256;
+/// The number of a document's shard in the [`Stream`] of that document. No shard of keys has it.
+pub(crate) const ONLY: usize = usize::MAX;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, StreamError>;
 
@@ -73,10 +75,10 @@ pub(crate) enum StreamError {
     #[error("the work on a snapshot was given up")]
     Interrupted,
     #[error(
-        "the snapshot of shard {shard} is damaged (message {sequence}): start a node that has a full copy"
+        "the snapshot of {} is damaged (message {sequence}): start a node that has a full copy", describe(*.shard)
     )]
     DamagedSnapshot { shard: usize, sequence: u64 },
-    #[error("the stream does not keep the snapshot of shard {0}")]
+    #[error("the stream does not keep the snapshot of {}", describe(*.0))]
     LostSnapshot(usize),
     #[error("the hub: {0}")]
     Hub(Cause),
@@ -86,6 +88,14 @@ pub(crate) enum StreamError {
     DiskFailed(Cause),
     #[error(transparent)]
     Node(#[from] Error),
+}
+
+fn describe(shard: usize) -> String {
+    match shard {
+        ONLY => "the document".into(),
+        CLUSTER => "the shard `cluster`".into(),
+        _ => format!("shard {shard}"),
+    }
 }
 
 /// Returns the number of the stream that has a shard.

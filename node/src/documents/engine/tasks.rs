@@ -35,10 +35,10 @@ use super::{Engine, Queues, Slot};
 use crate::config::Serve;
 use crate::error::Cause;
 use crate::jetstream::breaker::{Breaker, FIRST_PAUSE, Session, Times, jittered};
-use crate::jetstream::nats::documents::{DOCUMENTS, Kind, Notice, ONLY};
+use crate::jetstream::nats::documents::{DOCUMENTS, Kind, Notice};
 use crate::jetstream::nats::{Log, Nats};
 use crate::jetstream::shard_sync::{Content, Local, Report, audit_idle, follow_until_idle, is_intact};
-use crate::jetstream::stream::{Pace, Pointer, Result, Stream, StreamError};
+use crate::jetstream::stream::{ONLY, Pace, Pointer, Result, Stream, StreamError};
 
 /// The maximum number of documents that are compared or audited at a time. Half may be routine work.
 const MAX_TURNS: usize = 32;

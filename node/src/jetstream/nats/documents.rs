@@ -20,12 +20,10 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::{Log, Nats, TIMEOUT, failed, timely};
-use crate::jetstream::stream::{Result, StreamError, Subject};
+use crate::jetstream::stream::{ONLY, Result, StreamError, Subject};
 
 /// The number of the stream.
 pub(crate) const DOCUMENTS: usize = usize::MAX;
-/// The number of a document's shard in the [`Log`] of that document.
-pub(crate) const ONLY: usize = 0;
 const DELETED: &str = "~deleted";
 
 /// The news that the stream has a message of a document.

@@ -1,7 +1,8 @@
 //! Damaged and unfinished snapshots, in virtual time.
 
 use super::*;
-use crate::jetstream::stream::Message;
+use crate::jetstream::stream::{Message, ONLY, StreamError};
+use crate::keyspace::sharding::CLUSTER;
 
 #[test]
 fn rule_16_a_full_stream_loses_the_parts_of_a_dead_writer_and_none_that_a_pointer_names() {
@@ -86,6 +87,15 @@ fn a_stale_copy_seldom_reads_the_tail_of_a_damaged_snapshot() {
         full.reconnect();
         within(TIMES.audit, || keys(&lima) == ["a", "b"]).await;
     });
+}
+
+#[test]
+fn an_error_names_the_owner_of_a_snapshot() {
+    for (shard, name) in [(0, "of shard 0"), (ONLY, "of the document"), (CLUSTER, "of the shard `cluster`")] {
+        for error in [StreamError::DamagedSnapshot { shard, sequence: 1 }, StreamError::LostSnapshot(shard)] {
+            assert!(error.to_string().contains(name), "{error}");
+        }
+    }
 }
 
 fn last_pointer(servers: &Servers) -> Message {
