@@ -111,6 +111,7 @@ pub(super) fn admit(head: &mut Parts) -> S3Result {
     if head.uri.path().contains("%00") {
         return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
     }
+    decode_pluses(&mut head.uri)?;
     // A presigned URL may have set the content type.
     check_browser(&head.method, &head.headers)?;
     check_supported(&head.method, &head.headers)
@@ -164,6 +165,16 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
         if !signed.contains(name.as_str()) || str::from_utf8(value.as_bytes()).is_err() {
             return Err(s3_error!(AccessDenied, "the header {name} is not signed, or is not UTF-8"));
         }
+    }
+    Ok(())
+}
+
+/// Turns each `+` in a path into a space, as Amazon does. Clients such as `aws4fetch` sign it as one.
+fn decode_pluses(uri: &mut Uri) -> S3Result {
+    if uri.path().contains('+') {
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let decoded = uri.path().replace('+', "%20") + &query;
+        *uri = decoded.parse().map_err(|_| s3_error!(InvalidURI, "the path is too long"))?;
     }
     Ok(())
 }
