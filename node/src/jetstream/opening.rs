@@ -300,7 +300,7 @@ impl Memory<'_> {
                 return Ok(false);
             }
             // Its first opening has failed. A snapshot without its tail is no copy.
-            () if !self.cache.all[shard].was_open => DiskCopy::Absent,
+            () if !self.cache.all[shard].was_open && loaded.at_first.is_empty() => DiskCopy::Absent,
             () if loaded.is_held(version) => DiskCopy::Held(version.clone()),
             () => DiskCopy::Unchecked,
         };
