@@ -53,11 +53,13 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use axum::Router;
 use axum::extract::{Extension, Request, State};
+use axum::handler::Handler;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 use utoipa_axum::router::OpenApiRouter;
@@ -250,7 +252,7 @@ fn admit(
     let (begun, visitor) = (Instant::now(), connection.visitor.clone());
     let admitted = guard::guard(&node, &visitor, &request).and_then(|()| shed(&node, &request, connection));
     let answer = match admitted {
-        Ok(()) => route(router.clone(), request).left_future(),
+        Ok(()) => dispatch(node.clone(), router, request, connection).left_future(),
         Err(error) => std::future::ready(error.into_response()).right_future(),
     };
     answer.map(move |mut answer| {
@@ -266,6 +268,20 @@ fn admit(
         }
         answer
     })
+}
+
+/// Passes a request to its handler. The router would add a seventh to the instructions of the two most frequent ones.
+fn dispatch(
+    node: Node,
+    router: &Router,
+    request: Request,
+    connection: &Connection,
+) -> BoxFuture<'static, Response> {
+    match (request.method(), request.uri().path().starts_with("/v1/keys/")) {
+        (&Method::GET, true) => keys::read.call(request, node),
+        (&Method::PUT, true) => keys::change.call(request, node),
+        _ => route(router.clone(), request, connection),
+    }
 }
 
 /// Refuses a request at once if the lane of its class is full, or if it is from a client and has taken

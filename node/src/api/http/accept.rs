@@ -61,7 +61,7 @@ static HANDSHAKES: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
 /// True once the process stops. Each connection that it waits for has a receiver.
 static STOPPING: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
-/// Answers the requests of a port. Each has its [`Visitor`] as an extension.
+/// Answers the requests of a port.
 pub(crate) type Routes = Arc<dyn Fn(Request, &Connection) -> BoxFuture<'static, Response> + Send + Sync>;
 
 pub(crate) struct Connection {
@@ -77,12 +77,18 @@ pub(crate) struct Connection {
 pub(crate) fn with_permits(router: Router) -> Routes {
     Arc::new(move |mut request, connection| {
         request.extensions_mut().insert(connection.permit.clone());
-        route(router.clone(), request).boxed()
+        route(router.clone(), request, connection)
     })
 }
 
-pub(super) fn route(router: Router, request: Request) -> impl Future<Output = Response> {
-    TowerToHyperService::new(router).call(request).map(|Ok(answer)| answer)
+/// Passes a request to a router, with its [`Visitor`] as an extension.
+pub(super) fn route(
+    router: Router,
+    mut request: Request,
+    connection: &Connection,
+) -> BoxFuture<'static, Response> {
+    request.extensions_mut().insert(connection.visitor.clone());
+    TowerToHyperService::new(router).call(request).map(|Ok(answer)| answer).boxed()
 }
 
 /// Returns an error, written by hand since no request was read. The connection ends after it.
@@ -163,8 +169,7 @@ async fn answer(
     visitor: &Visitor,
 ) {
     let about = Connection { visitor: visitor.clone(), permit: ConnectionPermit::default(), is_spare };
-    let service = service_fn(|mut request: hyper::Request<_>| {
-        request.extensions_mut().insert(visitor.clone());
+    let service = service_fn(|request: hyper::Request<_>| {
         routes(request.map(Body::new), &about).map(Ok::<_, Infallible>)
     });
     let mut builder = Builder::new();

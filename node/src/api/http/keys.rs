@@ -283,14 +283,14 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
-        db.keys.count_read(&key, db.keys.has(&key));
-        let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
-        let value = Value::of(entry.view(), &mut lease)?;
-        let texts = entry.view().sibling_count();
-        Ok(value.map(|value| (value, tag(&db.keys.short_token(&key)), texts, lease)))
+        let (view, mut lease) = (db.keys.get(&key).map(Entry::view), Lease::default());
+        let found = view.map(|view| (Value::of(view, &mut lease), view.sibling_count()));
+        db.keys.count_read(&key, found.is_some());
+        let Some((value, texts)) = found else { return Ok(None) };
+        Ok(value?.map(|value| (value, db.keys.short_token(&key), texts, lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;
-    let Some((value, tag, texts, mut lease)) = found else {
+    let Some((value, events, texts, mut lease)) = found else {
         return Ok((token, ApiError::no_such_key()).into_response());
     };
     let (kind, value) = match value {
@@ -304,7 +304,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
     let (length, body) = answer(value);
     // A map that begins empty would grow twice.
     let (mut answer, mut headers) = (Response::new(body), HeaderMap::with_capacity(8));
-    headers.extend([token.header(), (ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))]);
+    headers.extend([token.header(), (ETAG, tag(&events)), (CONTENT_TYPE, HeaderValue::from_static(kind))]);
     headers.extend((texts > 1).then(|| (SIBLINGS, texts.into())));
     headers.extend(length.map(|(name, len)| (name, len.into())).into_iter().chain(INERT));
     *answer.headers_mut() = headers;
@@ -328,12 +328,12 @@ pub(super) async fn change(State(node): State<Node>, parts: RequestParts, reques
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((
             outcomes.pop().flatten(),
-            is_value.then(|| tag(&db.keys.short_token(requests[0].key()).difference(&unread))),
+            is_value.then(|| db.keys.short_token(requests[0].key()).difference(&unread)),
             lease,
         ))
     };
-    let ((outcome, tag, _lease), token) = node.run(&parts, &[shard], work).await?;
-    let tag = tag.map(|tag| [(ETAG, tag)]);
+    let ((outcome, events, _lease), token) = node.run(&parts, &[shard], work).await?;
+    let tag = events.map(|events| [(ETAG, tag(&events))]);
     Ok(match outcome {
         // The outcome is `null` for a missing key, member or item.
         Some(value) if value == "null" => (token, ApiError::no_such_key()).into_response(),

@@ -32,10 +32,11 @@ impl Keyspace {
     /// scattered, and their own token would be too long for a header. The version of the shard covers them too.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
         let is_scattered = |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0;
-        if self.view(key).is_some_and(is_scattered) || self.hidden.contains_key(key) {
-            return self.replica(self.of(key)).version().clone();
+        let (shard, entry) = (self.replica(self.of(key)), self.entry(self.of(key), key));
+        if entry.is_some_and(|entry| is_scattered(entry.view())) || self.hidden.contains_key(key) {
+            return shard.version().clone();
         }
-        let (token, all) = (self.token(key), self.replica(self.of(key)).version());
+        let (token, all) = (entry.map_or_else(Version::new, |entry| shard.token_of(entry)), shard.version());
         if token.interval_count() <= all.interval_count() + MAX_EXTRA_INTERVALS {
             return token;
         }
