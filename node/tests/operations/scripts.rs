@@ -5,10 +5,13 @@ use std::time::{Duration, Instant};
 
 use crate::common::{Data, Node, Redis, free_ports, with_redis};
 
-/// Each line has a script, and a part of the answer of Redis 7.0 to it.
+/// Each line has a script, and a part of the answer of Redis to it.
 const AS_IN_REDIS: &str = r#"
 return {1.9, true, 'a', {ok='b'}, false, 1e30, nil, 2} => [:1 :1 a +b (nil) :-9223372036854775808]
-redis.call('mset', 'a', 0.1, 'b', 2^53, 'c', 1e17) return redis.call('mget', 'a', 'b', 'c', 'd') => [0.10000000000000001 9007199254740992 1e+17 (nil)]
+redis.call('mset', 'a', 0.1, 'b', 2^53, 'c', 1e17) return redis.call('mget', 'a', 'b', 'c', 'd') => [0.1 9007199254740992 1e+17 (nil)]
+for _, n in ipairs {1798000000.123, 2^56} do redis.call('zadd', 'n', n, 'm') assert(redis.call('zscore', 'n', 'm') == redis.call('echo', n)) end return redis.call('echo', 2^56) => 72057594037927936
+return cjson.decode(nil) => (string expected, got nil)
+return bit.band({}, 1) => (number expected, got table)
 return redis.call('incr', 'a') => -ERR value is not an integer or out of range script: 
 return redis.call('incr', 'a') => , on @user_script:1.
 return {select(2, pcall(redis.call, 'lpop', 'a'))} => [WRONGTYPE Operation

@@ -34,6 +34,7 @@ use self::run::{MAX_ERROR_BYTES, Refusal, Run, converting};
 use super::error::ErrorReply;
 use super::parser::Parts;
 use super::reply::Reply;
+use crate::keyspace::entry::decimal;
 
 /// The number of instructions between two readings of the clock.
 const HOOK_PERIOD: u32 = 100;
@@ -212,7 +213,9 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
         return Err(Refusal::of("ERR Please specify at least one argument for this redis lib call"));
     }
     let word = |value: &Value| match (run::number(value), value) {
-        (Some(number), _) => Ok(Either::Left(run::format(number, 17))),
+        // As in Redis, a number has the same text as a score, so a script can compare the two.
+        (Some(number), _) if !number.is_nan() => Ok(Either::Left(decimal::text_of(number))),
+        (Some(_), _) => Ok(Either::Left("nan".into())),
         (None, Value::String(text)) => Ok(Either::Right(text.as_bytes())),
         _ => Err(Refusal::of("ERR Lua redis lib command arguments must be strings or integers")),
     };
@@ -261,6 +264,12 @@ fn message_of(error: &Error) -> String {
     match cause_of(error) {
         Error::RuntimeError(message) | Error::MemoryError(message) => {
             message.split("\nstack traceback:").next().unwrap_or_default().into()
+        }
+        Error::BadArgument { pos, cause, .. } => format!("bad argument #{pos} ({})", message_of(cause)),
+        // The target is named as a type of Rust.
+        Error::FromLuaConversionError { from, to, .. } if !["integer", "number"].contains(from) => {
+            let expected = if to.starts_with(['f', 'i', 'u']) { "number" } else { to };
+            format!("{expected} expected, got {from}")
         }
         other => other.to_string(),
     }

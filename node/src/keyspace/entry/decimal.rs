@@ -11,6 +11,8 @@ use rejoin::{Total, element};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decimal(i128);
 
+/// The longest text that counts as a number. Redis has such a limit too, since parsing reads all digits.
+const MAX_FLOAT_BYTES: usize = 5 << 10;
 const PLACES: usize = 17;
 const ONE: i128 = 10_i128.pow(PLACES as u32);
 
@@ -215,6 +217,9 @@ pub(crate) fn float(text: &[u8]) -> Option<f64> {
     if (1..16).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
         return Some(text.iter().fold(0, |number, digit| 10 * number + i64::from(digit - b'0')) as f64);
     }
+    if text.len() > MAX_FLOAT_BYTES {
+        return None;
+    }
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     (!number.is_nan()).then_some(number)
 }
@@ -232,8 +237,8 @@ pub(crate) fn text_of(float: f64) -> String {
     if float.is_infinite() {
         return if float > 0.0 { "inf" } else { "-inf" }.into();
     }
-    // Most scores are integers, which are printed much faster.
-    if (1.0..1e15).contains(&size) && float.fract() == 0.0 {
+    // Most scores are integers, which are printed much faster. From 2^53 on, their shortest text would be another integer.
+    if (1.0..1e17).contains(&size) && float.fract() == 0.0 {
         return itoa::Buffer::new().format(float as i64).into();
     }
     if size == 0.0 || (1e-5..1e17).contains(&size) {
@@ -319,9 +324,11 @@ mod tests {
         for text in ["", "-", "-0", "007", "+5", " 5", "5 ", "9223372036854775808", "1.0"] {
             assert_eq!(integer(text.as_bytes()), None, "{text}");
         }
+        assert_eq!([0, 1].map(|more| float(&vec![b'0'; MAX_FLOAT_BYTES + more])), [Some(0.0), None]);
         for (float, text) in [
             (0.1, "0.1"),
             (1e16, "10000000000000000"),
+            (2_f64.powi(56), "72057594037927936"),
             (1e20, "1e+20"),
             (1.5e-7, "1.5e-07"),
             (f64::NEG_INFINITY, "-inf"),
