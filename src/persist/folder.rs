@@ -526,7 +526,10 @@ impl Folder {
     ///
     /// An error of the disk.
     pub fn remove(&mut self, name: &str) -> Result<(), FolderError> {
-        if self.roots.contains_key(name) {
+        let Some(root) = self.roots.get(name) else { return Ok(()) };
+        let is_logged = self.logs.values().any(|log| log.roots.contains(name));
+        // A write that has failed may be on the disk too.
+        if is_logged || root.snapshot.is_some() || root.must_save {
             // The new log ends a failure. The other replicas must learn before that their records may be lost.
             if self.has_failed {
                 self.rotate(name)?;
@@ -534,8 +537,8 @@ impl Folder {
             // Older logs may have records of it, which an empty snapshot makes void.
             self.begin_log()?;
             self.save_frames(name, &[])?;
-            self.roots.remove(name);
         }
+        self.roots.remove(name);
         Ok(())
     }
 

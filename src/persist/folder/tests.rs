@@ -440,8 +440,18 @@ fn a_deleted_replica_stays_deleted() {
 }
 
 #[test]
+fn deleting_a_replica_that_was_never_stored_writes_nothing() {
+    let mut shop = Shop::new(1, 1 << 20);
+    shop.books.edit_at(0, |books| books.insert(1, 1));
+    shop.disk.fail_in(0);
+    shop.folder.remove("books").unwrap();
+    assert!(shop.folder.roots().all(|name| name != "books"));
+}
+
+#[test]
 fn a_deletion_after_a_failed_sync_hides_no_lost_records() {
     let mut shop = Shop::new(1, 1 << 20);
+    shop.books.edit_at(0, |books| books.insert(1, 1));
     shop.visits.edit_at(0, |visits| visits.add(1));
     shop.store().unwrap();
     shop.visits.edit_at(0, |visits| visits.add(1));
