@@ -469,7 +469,9 @@ impl ShardCache {
             (_, report) => matches!(report, Report::Failed(_)),
         });
         let ended: Vec<u64> = ended.map(|(number, _)| number).collect();
-        if !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
+        // A copy may be stale, as on any node that is cut off. A part of a first opening is none, and is not stored.
+        let has_copy = was_open || !is_absent && !loaded.at_first.is_empty();
+        if has_copy && !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
             keys.changed(root);
         }
         match report {
@@ -490,8 +492,7 @@ impl ShardCache {
             Report::Skipped => self.counts.skipped += 1,
             Report::Failed(problem) => {
                 loaded.problem = Some(problem.clone());
-                // A copy may be stale, as on any node that is cut off.
-                if was_open || !is_absent && !loaded.at_first.is_empty() {
+                if has_copy {
                     self.open(root);
                 }
                 let cause = Cause::new(problem);
