@@ -58,6 +58,8 @@ pub(crate) struct Disk {
     marks: BTreeMap<usize, Mark>,
     /// The monotonic time of the next fsync, if anything was appended.
     sync_at: Option<u64>,
+    /// The [logged bytes](Keyspace::logged_bytes) of a cache at the last fsync.
+    synced_bytes: u64,
     /// The monotonic time at which an idle replica is next given the chance of a snapshot.
     idle_at: u64,
     /// The earliest monotonic time for the next retry.
@@ -277,6 +279,7 @@ impl Disk {
             durability,
             marks: BTreeMap::new(),
             sync_at: None,
+            synced_bytes: 0,
             idle_at: 0,
             retry_at: 0,
             ids: BTreeMap::new(),
@@ -350,10 +353,12 @@ impl Disk {
             keys.appended(root);
         }
         // Links send only durable events, so writers that wait for a peer also wait for this fsync.
-        // The slices of a transfer are in memory twice until then, and a cache has no room for many.
+        // Slices and writes are in memory twice until then, and a cache would evict its keys for many.
+        let logged = if keys.is_cache() { keys.logged_bytes() } else { 0 };
         let is_urgent = self.durability == Durability::Always && keys.is_awaited()
             || keys.is_backlogged()
-            || keys.is_cache() && keys.received_steps() > 0;
+            || keys.is_cache()
+                && (keys.received_steps() > 0 || logged.abs_diff(self.synced_bytes) > keys.log_bytes().1 / 4);
         let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= now);
         if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {
@@ -364,7 +369,7 @@ impl Disk {
                 self.sync_at = Some(now + PAUSE);
                 return Err(error);
             }
-            self.sync_at = None;
+            (self.sync_at, self.synced_bytes) = (None, logged);
             if let [only] = keys.shards()
                 && only.logged_events() > MIN_LOG_EVENTS
             {
@@ -467,6 +472,7 @@ mod tests {
     use rejoin::sim::SimulatedDisk;
 
     use super::*;
+    use crate::config::Policy;
     use crate::keyspace::entry::{NEVER, StringValue, set};
 
     fn open(disk: &SimulatedDisk) -> (Disk, Keyspace) {
@@ -501,6 +507,25 @@ mod tests {
             keys.store_later(shard);
             log.store(&mut keys, 0).unwrap();
             assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
+        }
+    }
+
+    #[test]
+    fn a_cache_syncs_before_its_log_displaces_keys() {
+        for (policy, syncs) in [(Policy::AllkeysLru, 2), (Policy::Noeviction, 0)] {
+            let disk = SimulatedDisk::default();
+            let (mut log, mut keys) = open(&disk);
+            log.durability = Durability::Relaxed;
+            keys.use_slices();
+            keys.set_policy(policy);
+            keys.bound_buffers(Some(8 << 20), 0);
+            let is_synced = |key: &u8| {
+                keys.set_string(&[*key], StringValue::new(vec![*key; 100_000], NEVER));
+                keys.end_request();
+                log.store(&mut keys, 0).unwrap();
+                log.timeout().is_none()
+            };
+            assert_eq!((0..7).filter(is_synced).count(), syncs);
         }
     }
 
