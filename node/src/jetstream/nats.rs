@@ -16,6 +16,7 @@ pub(crate) mod documents;
 mod tail;
 mod window;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
@@ -39,7 +40,7 @@ use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::documents::DOCUMENTS;
 use self::window::Window;
@@ -57,6 +58,8 @@ const ANNOUNCEMENTS: &str = "rejoin.announcements";
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of such periods for which a request waits behind large messages.
 const MAX_TIMEOUTS: u32 = 15;
+/// The time without any acknowledgement after which the connection is replaced, if probes are still answered.
+const MAX_UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
 /// The maximum number of messages that wait in a subscription. Later ones are dropped.
@@ -244,6 +247,7 @@ impl JetStream for Nats {
             uploads: self.uploads.clone(),
             downloads: self.downloads.clone(),
             reads: Window::new(1).into(),
+            unacknowledged_since: Rc::default(),
         })
     }
 
@@ -277,6 +281,8 @@ pub(crate) struct Log {
     downloads: Rc<Window>,
     /// For the deltas that are read from the leader of this stream.
     reads: Rc<Window>,
+    /// The first timeout of a message since the last acknowledgement. A failed probe replaces the whole `Log`.
+    unacknowledged_since: Rc<Cell<Option<Instant>>>,
 }
 
 impl Log {
@@ -346,14 +352,26 @@ impl Log {
         }
     }
 
+    /// Publishes a message. Returns its sequence number, or the stream's refusal.
     async fn publish(
         &self,
         subject: String,
         message: PublishMessage,
-    ) -> std::result::Result<u64, PublishError> {
+    ) -> Result<std::result::Result<u64, PublishError>> {
         // A newer stream has the same subjects, and lacks the events that this node has left out.
         let message = message.expected_stream(&self.stream.cached_info().config.name);
-        Ok(self.context.send_publish(subject, message).await?.await?.sequence)
+        let sequence = async { Ok(self.context.send_publish(subject, message).await?.await?.sequence) };
+        let answer = timely(&self.client, sequence).await;
+        let since = self.unacknowledged_since.take().unwrap_or_else(Instant::now);
+        if answer.is_err() && since.elapsed() < MAX_UNACKNOWLEDGED {
+            self.unacknowledged_since.set(Some(since));
+        } else if answer.is_err() {
+            // The other servers may have lost this client's inbox when it reconnected (nats-server issue 8233).
+            // Replies of the API take another route, so no probe notices that.
+            tracing::warn!("NATS answers requests, but acknowledges no message: reconnecting");
+            _ = timely(&self.client, self.client.force_reconnect()).await;
+        }
+        answer
     }
 }
 
@@ -411,12 +429,12 @@ impl Stream for Log {
         let _room =
             if payload.len() > MAX_INLINE_BYTES { self.uploads.reserve(payload.len()).await } else { None };
         let message = PublishMessage::build().payload(payload.into());
-        timely(&self.client, self.publish(self.subject(shard, subject), message)).await?.map_err(failed)
+        self.publish(self.subject(shard, subject), message).await?.map_err(failed)
     }
 
     async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {
         let message = PublishMessage::build().payload(payload.into()).expected_last_subject_sequence(last);
-        match timely(&self.client, self.publish(self.subject(shard, Subject::Pointer), message)).await? {
+        match self.publish(self.subject(shard, Subject::Pointer), message).await? {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
             Err(error) => Err(failed(error)),

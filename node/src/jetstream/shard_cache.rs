@@ -456,9 +456,9 @@ impl ShardCache {
     ) {
         let (holds_all, was_open) = (self.holds_all, self.cached(root).was_open);
         let is_absent = self.cached(root).copy == DiskCopy::Absent;
-        // The first shard that fails stands for all.
+        // The first shard that fails stands for all. It may still have its problem from before the engine worked again.
         if let Report::Failed(problem) = &report
-            && self.problem().is_none()
+            && (self.problem().is_none() || self.logged_problem.is_none())
         {
             self.log_problem(problem);
         }

@@ -1,9 +1,12 @@
 //! Documents in a real server of NATS, on nodes without links.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
 use std::time::Duration;
 
 use rejoin_net::{Doc, Refusal};
@@ -202,4 +205,48 @@ async fn an_idle_document_is_one_message_and_leaves_memory() {
     let last = nats.state("last_seq");
     sleep(Duration::from_secs(2)).await;
     assert!(nats.state("last_seq") == last && nats.state("bytes") < 12_000);
+}
+
+/// Passes connections on to a server. Those that are opened before the first acknowledgement of a message get none.
+fn lose_acknowledgements(listener: &TcpListener, server: u16) -> io::Result<()> {
+    let has_lost = Arc::new(AtomicBool::new(false));
+    loop {
+        let (mut client, _) = listener.accept()?;
+        let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, server)) else { continue };
+        let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+        let (is_lossy, has_lost) = (!has_lost.load(Relaxed), has_lost.clone());
+        thread::spawn(move || (io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both)));
+        thread::spawn(move || -> io::Result<()> {
+            let (mut server, mut line) = (BufReader::new(server), String::new());
+            while server.read_line(&mut line)? > 0 {
+                let mut payload = Vec::new();
+                if let ["MSG" | "HMSG", .., len] = line.split_whitespace().collect::<Vec<_>>()[..] {
+                    server.by_ref().take(len.parse::<u64>().unwrap() + 2).read_to_end(&mut payload)?;
+                }
+                if is_lossy && payload.starts_with(br#"{"stream":"#) {
+                    has_lost.store(true, Relaxed);
+                } else {
+                    client.write_all(&[line.as_bytes(), &payload].concat())?;
+                }
+                line.clear();
+            }
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_connection_without_acknowledgements_is_replaced() {
+    let (place, [n, proxy, p, q]) = (Place::new("nats-unacknowledged"), free_ports());
+    let (_nats, listener) =
+        (Nats::start(&place, n), TcpListener::bind((Ipv4Addr::LOCALHOST, proxy)).unwrap());
+    thread::spawn(move || lose_acknowledgements(&listener, n));
+    let (writer, reader) = (node(&place, p, proxy, ""), node(&place, q, n, ""));
+    [&writer, &reader]
+        .iter()
+        .for_each(|node| node.expect_that("/v1/keys/a", |body| body.contains("not_found")));
+    // This takes a snapshot in parts, each of which waits for the acknowledgement of the one before.
+    let value = format!("{:?}", noise(600_000));
+    writer.put("a", &value);
+    reader.expect("/v1/keys/a", &value);
 }

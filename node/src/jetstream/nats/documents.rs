@@ -126,10 +126,7 @@ impl Log {
     }
 
     pub(crate) async fn mark_deleted(&self) -> Result {
-        timely(&self.client, self.publish(self.mark(), PublishMessage::build()))
-            .await?
-            .map(drop)
-            .map_err(failed)
+        self.publish(self.mark(), PublishMessage::build()).await?.map(drop).map_err(failed)
     }
 
     /// Returns the subject of the mark. A purge of the document does not match it.
