@@ -78,7 +78,7 @@ pub(crate) fn routes(
     builder.set_access(Access { budgets: [options.memory; 2].map(Budgets::new), guests: guests.clone() });
     let (service, trusting) = (builder.build(), trusting.build());
     let answer = async |port, permit, visitor, mut request: Request| {
-        let keep_alive = KeepAlive::default();
+        let keep_alive = KeepAlive::new(request.headers());
         // In HTTP/1.0, a body that is cut off looks complete.
         if request.version() == Version::HTTP_11 {
             request.extensions_mut().insert(keep_alive.clone());

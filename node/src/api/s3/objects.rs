@@ -157,7 +157,7 @@ pub(super) async fn copy(service: &Service, request: S3Request<CopyObjectInput>)
     if is_itself && versions.len() == 1 && replaced.is_none() && algorithm.is_none() {
         return Err(s3_error!(InvalidRequest, "a copy of an object to itself must change its metadata"));
     }
-    // A long copy would report a missing bucket late, and in the body.
+    // A long copy would find a missing bucket only after its early answer.
     if source.head.size > CHUNK_BYTES as u64 {
         service.expect_bucket(bucket).await?;
     }
