@@ -293,6 +293,27 @@ fn a_pop_whose_try_is_under_way_does_not_time_out() {
 }
 
 #[test]
+fn the_blocked_clients_of_all_nodes_take_turns() {
+    let store = Store::new("turns", 3);
+    let [leader, follower, other] = store.roles();
+    expect(&mut store.client(leader), "RPUSH token t -> :1");
+    // Each client passes the token on, until there were 200 turns.
+    let take_turns = |mut client: Redis| {
+        let turns = std::iter::repeat_with(|| {
+            assert_eq!(client.ask("BLPOP token 0"), "[token t]");
+            let turn: u32 = client.ask("INCR turns")[1..].parse().unwrap();
+            sleep(Duration::from_millis(10));
+            expect(&mut client, "RPUSH token t -> :1");
+            turn
+        });
+        turns.take_while(|turn| *turn <= 200).count()
+    };
+    let clients = [leader, leader, follower, other].map(|at| store.client(at));
+    let turns = clients.map(|client| thread::spawn(move || take_turns(client))).map(|it| it.join().unwrap());
+    assert!(turns.iter().all(|turns| *turns >= 20), "{turns:?}");
+}
+
+#[test]
 fn a_new_disk_gets_a_snapshot_and_the_voters_follow_the_members() {
     let mut store = Store::new("members", 3);
     let [leader, lost, retired] = store.roles();

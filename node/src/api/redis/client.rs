@@ -95,6 +95,8 @@ pub(super) struct Session {
     pub(super) blocked: Option<Blocked>,
     /// The rank and the timeout of the wait whose request is being tried again.
     pub(super) tried: Option<(u64, u64)>,
+    /// The rank that the leader of the strong keyspace has given to the last wait.
+    pub(super) leader_rank: u64,
     /// The number of nodes that take part in each request, and the timeout for their answers, in
     /// milliseconds.
     pub(super) level: Consistency,
@@ -343,9 +345,7 @@ impl Session {
 
     /// Returns true for a blocking pop of a client that has left.
     pub(super) fn would_lose_item(&self, command: &Command) -> bool {
-        self.is_abandoned
-            && !self.is_in_transaction
-            && (command.has(Flags::AWAITS_LIST) || command.has(Flags::AWAITS_SORTED))
+        self.is_abandoned && !self.is_in_transaction && command.is_blocking_pop()
     }
 
     /// Returns true if the next request has to wait.

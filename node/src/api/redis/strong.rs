@@ -1,11 +1,14 @@
 //! The requests on the port of the [strong keyspace](crate::db::strong). A write travels to the leader with all
 //! that it needs of its connection, and its answer returns through the log. Everything else runs here.
 
+mod fairness;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::fairness::Fairness;
 use super::client::{Clients, Proposed, Session, Silence, Step, Transaction};
 use super::commands::{self, Args, Call, Command, Flags, Outcome, awaits_new_entries, find, resolve_ids};
 use super::error::ErrorReply;
@@ -28,16 +31,26 @@ struct Proposal {
     is_transaction: bool,
     database: u8,
     is_resp3: bool,
-    /// True for a further try of a blocking command.
-    has_waited: bool,
+    /// Only a further try of a blocking command has one.
+    wait: Option<Wait>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Wait {
+    /// The rank among the clients of [all nodes](fairness).
+    rank: u64,
+    /// The rest of the timeout, in milliseconds.
+    timeout: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Executed {
     /// With the database of the connection afterwards, and the number of requests of a batch that are left.
     Replied(Blob, u8, usize),
-    /// With the request to repeat, its keys, and its timeout in milliseconds.
-    Blocked(Vec<Blob>, Vec<Blob>, u64),
+    /// With the request to repeat, and its keys.
+    Blocked(Vec<Blob>, Vec<Blob>, Wait),
+    /// Nothing was done, since other clients have waited longer for the members. The node sends the pop again.
+    Deferred,
     /// An `XREAD` with ids for its `$`. Its node executes it, which keeps the answer out of the log.
     Resolved(Vec<Blob>),
 }
@@ -188,9 +201,13 @@ impl Call<'_> {
     }
 
     fn proposal(&mut self, mut requests: Vec<Vec<Blob>>, is_transaction: bool) -> Outcome<Write> {
-        let (database, has_waited) = (self.session.database.index() as u8, self.session.tried.is_some());
+        let database = self.session.database.index() as u8;
+        let wait = self.session.tried.map(|(_, deadline)| Wait {
+            rank: self.session.leader_rank,
+            timeout: deadline.saturating_sub(self.db.cluster.uptime()),
+        });
         let (sources, is_resp3) = (self.sources_of(&mut requests)?, self.reply.is_resp3);
-        let proposal = Proposal { requests, sources, is_transaction, database, is_resp3, has_waited };
+        let proposal = Proposal { requests, sources, is_transaction, database, is_resp3, wait };
         Ok(Write { protocol: Protocol::Redis, content: encode(&proposal).into(), watch: None })
     }
 
@@ -230,7 +247,10 @@ impl Call<'_> {
                 self.reply.put(&reply);
                 self.reply.is_vital = false;
             }
-            Executed::Blocked(args, keys, timeout) => {
+            // The client is not blocked meanwhile, so it cannot time out while the key has members.
+            Executed::Deferred => return self.begin_strong(),
+            Executed::Blocked(args, keys, Wait { rank, timeout }) => {
+                self.session.leader_rank = rank;
                 let deadline = self.db.keys.now().saturating_add(timeout);
                 self.session.block(self.db, &slices(&args), &slices(&keys), deadline);
                 // A later request may have filled a key already.
@@ -280,6 +300,7 @@ impl Call<'_> {
 #[derive(Default)]
 pub(crate) struct Executor {
     clients: Clients,
+    fairness: Fairness,
 }
 
 impl Executor {
@@ -291,17 +312,27 @@ impl Executor {
     }
 
     fn run(&mut self, db: &mut Db, proposal: Proposal, share: Duration) -> Executed {
-        let Proposal { requests, sources, is_transaction, database: number, is_resp3, has_waited } = proposal;
+        let Proposal { requests, sources, is_transaction, database: number, is_resp3, wait } = proposal;
         if let ([request], false) = (&requests[..], is_transaction)
             && request[0].eq_ignore_ascii_case(b"xread")
         {
             return Executed::Resolved(resolve_ids(db, &slices(request)));
         }
+        let awaited = match &requests[..] {
+            [request] if !is_transaction => awaited_keys(&slices(request)),
+            _ => Vec::new(),
+        };
+        let (rank, now) = (wait.map(|wait| wait.rank), db.keys.now());
+        if let Some((key, entry)) = awaited.iter().find_map(|key| Some((key, db.keys.get(key)?)))
+            && self.fairness.defers(key, entry.view().len(), rank, now)
+        {
+            return Executed::Deferred;
+        }
         let (clients, reply) = (&mut self.clients, &mut Reply::default());
         let session = &mut Session {
             is_authenticated: true,
             database: database(number),
-            tried: has_waited.then_some((0, 0)),
+            tried: wait.map(|wait| (0, db.cluster.uptime().saturating_add(wait.timeout))),
             ..Session::default()
         };
         (reply.is_resp3, clients.scripts.offered) = (is_resp3, sources);
@@ -324,15 +355,21 @@ impl Executor {
             }
         }
         clients.scripts.offered.clear();
-        match session.unblock(db) {
-            Some(it) => {
-                Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))
-            }
-            None => Executed::Replied(
-                std::mem::take(&mut reply.bytes).into(),
-                session.database.index() as u8,
-                left,
-            ),
+        if let Some(blocked) = session.unblock(db) {
+            let timeout = blocked.deadline.saturating_sub(db.cluster.uptime());
+            let rank = self.fairness.enqueue(&awaited, rank, now, timeout);
+            return Executed::Blocked(blobs(&blocked.args), blocked.keys, Wait { rank, timeout });
         }
+        rank.inspect(|rank| self.fairness.remove(&awaited, *rank));
+        Executed::Replied(std::mem::take(&mut reply.bytes).into(), session.database.index() as u8, left)
+    }
+}
+
+/// Returns the keys from which a blocking pop may take a member. Other requests have none.
+fn awaited_keys<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    match find(args[0]).filter(|command| command.is_blocking_pop() && command.accepts(args)) {
+        Some(command) if matches!(command.name(), "blmove" | "brpoplpush") => vec![args[1]],
+        Some(command) => command.all_keys_of(args).unwrap_or_default().into_vec(),
+        None => Vec::new(),
     }
 }

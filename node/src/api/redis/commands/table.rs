@@ -272,9 +272,11 @@ impl Command {
     }
 
     pub(crate) fn may_block(&self) -> bool {
-        [Flags::AWAITS_LIST, Flags::AWAITS_SORTED, Flags::AWAITS_STREAM]
-            .into_iter()
-            .any(|flag| self.has(flag))
+        self.is_blocking_pop() || self.has(Flags::AWAITS_STREAM)
+    }
+
+    pub(crate) fn is_blocking_pop(&self) -> bool {
+        self.has(Flags::AWAITS_LIST) || self.has(Flags::AWAITS_SORTED)
     }
 
     pub(crate) fn uses_keys(&self) -> bool {
