@@ -58,8 +58,10 @@ const ANNOUNCEMENTS: &str = "rejoin.announcements";
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of such periods for which a request waits behind large messages.
 const MAX_TIMEOUTS: u32 = 15;
-/// The time without any acknowledgement after which the connection is replaced, if probes are still answered.
-const MAX_UNACKNOWLEDGED: Duration = Duration::from_secs(5);
+/// The time without any acknowledgement after which the connection is replaced, if probes are still answered. It doubles
+/// each time: the cause may be one slow stream, and a reconnection interrupts the snapshots of all.
+const FIRST_ACK_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_ACK_TIMEOUT: Duration = Duration::from_secs(600);
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
 /// The maximum number of messages that wait in a subscription. Later ones are dropped.
@@ -85,6 +87,7 @@ pub(crate) struct Nats {
     advice: &'static str,
     uploads: Rc<Window>,
     downloads: Rc<Window>,
+    ack_timeout: Rc<Cell<Duration>>,
     pub(crate) sharding: Sharding,
 }
 
@@ -145,7 +148,8 @@ impl Nats {
         let advice =
             if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
         let [uploads, downloads] = [(); 2].map(|()| Window::new(MAX_TRANSFERS).into());
-        Ok(Nats { client, context, events, advice, uploads, downloads, sharding: Sharding::IN_ENGINE })
+        let (ack_timeout, sharding) = (Rc::new(FIRST_ACK_TIMEOUT.into()), Sharding::IN_ENGINE);
+        Ok(Nats { client, context, events, advice, uploads, downloads, ack_timeout, sharding })
     }
 
     /// Returns the number of shards of the store in JetStream, if there is one.
@@ -248,6 +252,7 @@ impl JetStream for Nats {
             downloads: self.downloads.clone(),
             reads: Window::new(1).into(),
             unacknowledged_since: Rc::default(),
+            ack_timeout: self.ack_timeout.clone(),
         })
     }
 
@@ -283,6 +288,7 @@ pub(crate) struct Log {
     reads: Rc<Window>,
     /// The first timeout of a message since the last acknowledgement. A failed probe replaces the whole `Log`.
     unacknowledged_since: Rc<Cell<Option<Instant>>>,
+    ack_timeout: Rc<Cell<Duration>>,
 }
 
 impl Log {
@@ -363,12 +369,13 @@ impl Log {
         let sequence = async { Ok(self.context.send_publish(subject, message).await?.await?.sequence) };
         let answer = timely(&self.client, sequence).await;
         let since = self.unacknowledged_since.take().unwrap_or_else(Instant::now);
-        if answer.is_err() && since.elapsed() < MAX_UNACKNOWLEDGED {
+        if answer.is_err() && since.elapsed() < self.ack_timeout.get() {
             self.unacknowledged_since.set(Some(since));
         } else if answer.is_err() {
             // The other servers may have lost this client's inbox when it reconnected (nats-server issue 8233).
             // Replies of the API take another route, so no probe notices that.
             tracing::warn!("NATS answers requests, but acknowledges no message: reconnecting");
+            self.ack_timeout.update(|timeout| MAX_ACK_TIMEOUT.min(2 * timeout));
             _ = timely(&self.client, self.client.force_reconnect()).await;
         }
         answer
