@@ -16,14 +16,13 @@ use crate::keyspace::murmur::murmur;
 const MIN_WAIT: u64 = 20;
 /// The longest time for which the members of a key are kept for earlier clients, in milliseconds.
 const GRACE: u64 = 100;
-/// The time after which a client is forgotten until its next try, and that between two sweeps, in milliseconds.
-const MAX_AGE: u64 = 60_000;
+/// The time between two removals of the waits that have timed out, in milliseconds.
 const SWEEP_INTERVAL: u64 = 1_000;
 /// The number of members from which on no pop is deferred. Each takes a step for each member.
 const MAX_MEMBERS: usize = 64;
 /// The maximum number of keys for which a client has a place, and of all places.
 const MAX_KEYS: usize = 16;
-const MAX_PLACES: usize = 100_000;
+const MAX_PLACES: usize = 50_000;
 
 #[derive(Default)]
 pub(super) struct Fairness {
@@ -39,7 +38,7 @@ pub(super) struct Fairness {
 struct Queue {
     /// The rank of each client, and the time at which it loses its place.
     clients: BTreeMap<u64, u64>,
-    /// The time of the first pop that was deferred since one was executed.
+    /// The time of the first pop that was deferred since the key was last empty.
     deferred_at: Option<u64>,
 }
 
@@ -59,7 +58,8 @@ impl Fairness {
             // One at a time, the clients of a dead node would each cost the grace.
             queue.clients = queue.clients.split_off(&rank);
         }
-        queue.deferred_at = None;
+        // While members are left, some may be kept for clients that have left, and their grace must not begin again.
+        queue.deferred_at.take_if(|_| members <= 1);
         false
     }
 
@@ -68,10 +68,13 @@ impl Fairness {
         self.sweep(now);
         self.last_rank = (self.last_rank + 1).max(first_rank_at(now));
         let rank = rank.unwrap_or(self.last_rank);
-        for key in keys.iter().take(MAX_KEYS.min(MAX_PLACES - self.places)) {
+        // Most are those of clients that have left. The others get theirs back when they lose a race.
+        if self.places >= MAX_PLACES {
+            (self.queues, self.places) = Default::default();
+        }
+        for key in keys.iter().take(MAX_KEYS) {
             let queue = self.queues.entry(murmur(key)).or_default();
-            self.places += usize::from(queue.clients.insert(rank, now + timeout.min(MAX_AGE)).is_none());
-            // The key is empty, so nobody is late.
+            self.places += usize::from(queue.clients.insert(rank, now.saturating_add(timeout)).is_none());
             queue.deferred_at = None;
         }
         rank
@@ -139,13 +142,23 @@ mod tests {
     }
 
     #[test]
-    fn the_places_are_bounded_and_expire() {
+    fn other_pops_do_not_prolong_the_grace() {
+        let mut fairness = Fairness::default();
+        let [_left, live, _also_left, last] = [(); 4].map(|()| fairness.enqueue(&[KEY], None, 1, u64::MAX));
+        assert!(fairness.defers(KEY, 1, Some(live), 30));
+        assert!(!fairness.defers(KEY, 2, Some(live), 80), "a further push");
+        fairness.remove(&[KEY], live);
+        assert!(!fairness.defers(KEY, 1, Some(last), 30 + GRACE));
+    }
+
+    #[test]
+    fn the_places_are_bounded_and_last_as_long_as_their_waits() {
         let mut fairness = Fairness::default();
         for n in 0..2 * MAX_PLACES {
-            fairness.enqueue(&[&n.to_be_bytes()], None, 1, u64::MAX);
+            fairness.enqueue(&[&n.to_be_bytes()], None, 1, 50);
+            assert!(fairness.queues.len() <= MAX_PLACES);
         }
-        assert_eq!(fairness.queues.len(), MAX_PLACES);
-        fairness.enqueue(&[KEY], None, 1 + MAX_AGE, u64::MAX);
-        assert_eq!(fairness.queues.len(), 1);
+        fairness.enqueue(&[KEY], None, 1 + SWEEP_INTERVAL, u64::MAX);
+        assert!(fairness.defers(KEY, 1, None, 86_400_000) && fairness.queues.len() == 1);
     }
 }
