@@ -35,7 +35,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, EXPECT, HOST};
-use axum::http::{HeaderValue, Method, StatusCode, Version};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use s3s::auth::SimpleAuth;
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -78,11 +78,7 @@ pub(crate) fn routes(
     builder.set_access(Access { budgets: [options.memory; 2].map(Budgets::new), guests: guests.clone() });
     let (service, trusting) = (builder.build(), trusting.build());
     let answer = async |port, permit, visitor, mut request: Request| {
-        let keep_alive = KeepAlive::new(request.headers());
-        // In HTTP/1.0, a body that is cut off looks complete.
-        if request.version() == Version::HTTP_11 {
-            request.extensions_mut().insert(keep_alive.clone());
-        }
+        let keep_alive = KeepAlive::new(&mut request);
         header_case::apply(keep_alive.run(answer(port, permit, visitor, request)).await)
     };
     Router::new().fallback(answer).with_state(Port { service, trusting, guests, is_stopping })

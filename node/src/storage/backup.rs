@@ -52,6 +52,8 @@ pub(crate) struct Contents {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Restored {
     pub(crate) keys: usize,
+    /// True if there is a bucket or an object.
+    pub(crate) has_objects: bool,
     /// The chunks that manifests name, and that the backup lacks.
     pub(crate) missing_chunks: usize,
     /// True if the node will wait for other members.
@@ -203,7 +205,7 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, Options::default(), true)?, 0);
-    let (mut wanted_chunks, mut written) = (BTreeSet::new(), Version::new());
+    let (mut wanted_chunks, mut written, mut has_objects) = (BTreeSet::new(), Version::new(), false);
     for old in 0..=found.count() {
         let mut state = read_state(&mut parts)?;
         if old == found.count() {
@@ -224,7 +226,9 @@ pub(crate) fn restore(
             replica.join(if is_last { std::mem::take(&mut state) } else { state.clone() });
             replica.edit(|keys| keys.retain(|key, _| sharding.of(key) == shard));
             replica.use_slices(1 << 20);
-            count += replica.len() - Database::OBJECTS.entries(&replica, None).len();
+            let registers = Database::OBJECTS.entries(&replica, None).len();
+            count += replica.len() - registers;
+            has_objects |= registers > 0;
             wanted_chunks.append(&mut named_chunks(&replica));
             disk.release(shard, replica)?;
         }
@@ -242,6 +246,7 @@ pub(crate) fn restore(
     std::fs::remove_file(data.join(UNFINISHED))?;
     Ok(Restored {
         keys: count,
+        has_objects,
         missing_chunks: wanted_chunks.len(),
         has_members: keys.is_from_shared_store(),
     })

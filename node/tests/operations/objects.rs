@@ -292,6 +292,36 @@ fn uploads_with_small_aws_chunks_do_not_wait_for_each_other() {
     assert!(host.ok("GET /shop/b", b"").body == large);
 }
 
+/// Sends the head of a request, and no body.
+fn stall(host: &Host, head: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(host.s3().0).unwrap();
+    stream.write_all(format!("{head}expect: 100-continue\r\n\r\n").as_bytes()).unwrap();
+    stream
+}
+
+/// Returns true if a stalled request gets its buffer within some seconds. It is then told to continue.
+fn is_admitted(mut stream: &TcpStream, seconds: u64) -> bool {
+    let mut status = [0; 12];
+    stream.set_read_timeout(Some(Duration::from_secs(seconds))).unwrap();
+    stream.read_exact(&mut status).is_ok() && &status == b"HTTP/1.1 100"
+}
+
+#[test]
+fn uploads_completions_and_copies_each_have_a_limit_of_their_own() {
+    let place = Data::new("objects-budgets");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    let upload = host.s3().sign("PUT /shop/b", &aws_chunked("99000000"), 100 * MIB);
+    let completion = host.s3().sign("POST /shop/b?uploadId=1", &[], 100);
+    let _stalled = [(upload, 128), (completion, 64)].map(|(head, limit)| {
+        let running: Vec<_> = (0..limit).map(|_| stall(&host, &head)).collect();
+        assert!(running.iter().all(|stream| is_admitted(stream, 20)));
+        assert!(!is_admitted(&stall(&host, &head), 1), "{head}");
+        running
+    });
+    assert_eq!(host.ask("PUT /shop/c", &[("x-amz-copy-source", "shop/a")], b"").status, 200);
+}
+
 #[test]
 fn only_a_few_connections_of_presigned_urls_are_kept_alive() {
     let place = Data::new("objects-guests");
@@ -524,7 +554,8 @@ fn a_backup_has_the_chunks() {
     run(&["backup", &old.data, &place.at("stopped")]);
     for (backup, shards) in [("running", "1"), ("stopped", "4")] {
         new.data = place.at(&format!("{backup}-data"));
-        assert!(run(&["restore", &place.at(backup), &new.data, "--shards", shards]).contains(": 0 keys"));
+        let printed = run(&["restore", &place.at(backup), &new.data, "--shards", shards]);
+        assert!(printed.contains(": 0 keys") && printed.contains("The objects were restored"), "{printed}");
         new.start(&[], "one");
         assert!(new.ok("GET /shop/a", b"").body == large);
     }

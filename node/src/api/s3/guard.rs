@@ -27,6 +27,9 @@ use crate::peers::strangers::{ConnectionPermit, Visitor};
 const MAX_EXPIRES_SECONDS: u64 = 7 * 24 * 3_600;
 /// The memory for the names of a page while it is being listed.
 const LIST_BYTES: usize = 2 << 20;
+/// The memory for copies, and that for completions: 64 of each. They may outlive their connections, so the limit on
+/// those does not bound them.
+const DETACHED_BYTES: usize = 64 * CHUNK_BYTES;
 
 /// The `x-amz-*` headers that are honoured, or that ask for nothing. Any other one is refused, so no client
 /// relies on an encryption, a lock or a tag that it did not get.
@@ -266,17 +269,20 @@ fn lists(words: &str, word: &str) -> bool {
 }
 
 /// The memory for running requests. An upload keeps its first lease while it waits for a second one, so a single
-/// budget could deadlock. Lists must not wait for slow uploads.
+/// budget could deadlock. Lists must not wait for slow uploads, nor uploads for slow copies.
 pub(super) struct Budgets {
     bodies: Budget,
+    completions: Budget,
+    copies: Budget,
     large_chunks: Budget,
     lists: Budget,
 }
 
 impl Budgets {
     pub(super) fn new(memory: Option<u64>) -> Self {
-        let [bodies, large_chunks, lists] = [memory; 3].map(Budget::new);
-        Budgets { bodies, large_chunks, lists }
+        let [bodies, large_chunks, lists] = [memory; 3].map(Budget::share_of);
+        let [completions, copies] = [DETACHED_BYTES; 2].map(Budget::new);
+        Budgets { bodies, completions, copies, large_chunks, lists }
     }
 }
 
@@ -324,24 +330,28 @@ impl S3Access for Access {
             intake.expect_xml(operation, headers);
         }
 
-        let (budgets, is_list) = (&self.budgets[usize::from(is_presigned)], operation.starts_with("List"));
-        let bytes = match (operation, length(headers)) {
-            _ if is_list => LIST_BYTES,
-            ("CopyObject" | "UploadPartCopy", _) => CHUNK_BYTES,
-            ("PutObject" | "UploadPart", Some(len)) if !is_aws_chunked(headers) => {
-                len.min(CHUNK_BYTES as u64) as usize
-            }
-            ("PutObject" | "UploadPart", Some(len)) => {
-                intake.iter().for_each(|intake| intake.lease_large_chunks_from(&budgets.large_chunks));
-                len.min((CHUNK_BYTES + USUAL_CHUNK_BYTES) as u64) as usize
-            }
-            (_, Some(len)) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
-            (_, None) if is_aws_chunked(headers) || headers.contains_key("transfer-encoding") => {
+        let budgets = &self.budgets[usize::from(is_presigned)];
+        let body_bytes = match length(headers) {
+            Some(len) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
+            None if is_aws_chunked(headers) || headers.contains_key("transfer-encoding") => {
                 MAX_BUFFERED_BYTES
             }
-            (_, None) => 0,
+            None => 0,
         };
-        let lease = if is_list { &budgets.lists } else { &budgets.bodies }.lease(bytes).await?;
+        let (budget, bytes) = match (operation, length(headers)) {
+            _ if operation.starts_with("List") => (&budgets.lists, LIST_BYTES),
+            ("CopyObject" | "UploadPartCopy", _) => (&budgets.copies, CHUNK_BYTES),
+            ("CompleteMultipartUpload", _) => (&budgets.completions, body_bytes.max(CHUNK_BYTES)),
+            ("PutObject" | "UploadPart", Some(_)) if !is_aws_chunked(headers) => {
+                (&budgets.bodies, body_bytes.min(CHUNK_BYTES))
+            }
+            ("PutObject" | "UploadPart", Some(_)) => {
+                intake.iter().for_each(|intake| intake.lease_large_chunks_from(&budgets.large_chunks));
+                (&budgets.bodies, body_bytes.min(CHUNK_BYTES + USUAL_CHUNK_BYTES))
+            }
+            _ => (&budgets.bodies, body_bytes),
+        };
+        let lease = budget.lease(bytes).await?;
         context.extensions_mut().insert(Arc::new(lease));
         Ok(())
     }

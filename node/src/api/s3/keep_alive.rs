@@ -7,15 +7,15 @@
 //! Amazon puts a late error in such a body. Some clients take that for a success, and a move then deletes its
 //! source. So the answer begins only shortly before a client would time out, and an error never completes it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::Request;
 use axum::http::header::{CONNECTION, CONTENT_TYPE, USER_AGENT};
-use axum::http::{Extensions, HeaderMap};
+use axum::http::{Extensions, Version};
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
-use tokio::sync::Notify;
+use futures_util::{FutureExt, StreamExt, stream};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::headers::text;
@@ -30,43 +30,63 @@ const CPP_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_millis(250);
 const DECLARATION: &[u8] = br#"<?xml version="1.0" encoding="UTF-8"?>"#;
 
-/// An extension of a request, through which its operation allows an early answer.
-#[derive(Clone)]
+/// The fate of an operation whose client leaves after an early answer.
+#[derive(Clone, Copy)]
+pub(super) enum OnDisconnect {
+    /// The client may have taken the status for the result.
+    Finish,
+    /// The operation is of no use without the rest of the answer.
+    Cancel,
+}
+
+/// The wait of a request for its answer.
 pub(super) struct KeepAlive {
-    allowed: Arc<Notify>,
+    allowed: mpsc::Receiver<OnDisconnect>,
     delay: Duration,
 }
 
 impl KeepAlive {
-    pub(super) fn new(request: &HeaderMap) -> Self {
-        let is_cpp = text(request, USER_AGENT.as_str()).is_some_and(|agent| agent.contains("aws-sdk-cpp"));
-        KeepAlive { allowed: Arc::default(), delay: if is_cpp { CPP_DELAY } else { DELAY } }
+    /// Gives a request the extension through which its operation [allows](Self::allow) an early answer.
+    pub(super) fn new(request: &mut Request) -> Self {
+        let (sender, allowed) = mpsc::channel(1);
+        // In HTTP/1.0, a body that is cut off looks complete.
+        if request.version() == Version::HTTP_11 {
+            request.extensions_mut().insert(sender);
+        }
+        let is_cpp =
+            text(request.headers(), USER_AGENT.as_str()).is_some_and(|it| it.contains("aws-sdk-cpp"));
+        KeepAlive { allowed, delay: if is_cpp { CPP_DELAY } else { DELAY } }
     }
 
     /// Records that the operation has accepted its request, and will now read a content of a size.
-    pub(super) fn allow(extensions: &Extensions, size: u64) {
-        if let Some(KeepAlive { allowed, .. }) = extensions.get().filter(|_| size >= MIN_CONTENT_BYTES) {
-            allowed.notify_one();
+    pub(super) fn allow(extensions: &Extensions, size: u64, on_disconnect: OnDisconnect) {
+        if let Some(sender) = extensions.get::<mpsc::Sender<_>>().filter(|_| size >= MIN_CONTENT_BYTES) {
+            _ = sender.try_send(on_disconnect);
         }
     }
 
     /// Returns the answer of the operation, or an early one that ends with its body.
-    pub(super) async fn run(self, answer: impl Future<Output = Response> + Send + 'static) -> Response {
+    pub(super) async fn run(mut self, answer: impl Future<Output = Response> + Send + 'static) -> Response {
         let mut answer = Box::pin(answer);
-        let is_late = async {
-            self.allowed.notified().await;
+        let late = async {
+            let on_disconnect = self.allowed.recv().await?;
             sleep(self.delay).await;
+            Some(on_disconnect)
         };
-        tokio::select! {
+        let on_disconnect = tokio::select! {
             biased;
             answer = &mut answer => return answer,
-            () = is_late => {}
-        }
-        // A client that reads only the status leaves now, which must not cancel the operation.
-        let rest = stream::unfold(Some(tokio::spawn(root_element(answer))), |pending| async {
+            Some(on_disconnect) = late => on_disconnect,
+        };
+        let root = root_element(answer);
+        let root = match on_disconnect {
+            OnDisconnect::Finish => tokio::spawn(root).map(|root| root.map_err(axum::Error::new)?).boxed(),
+            OnDisconnect::Cancel => root.boxed(),
+        };
+        let rest = stream::unfold(Some(root), |pending| async {
             let mut pending = pending?;
             Some(match timeout(INTERVAL, &mut pending).await {
-                Ok(root) => (root.map_err(axum::Error::new).flatten(), None),
+                Ok(root) => (root, None),
                 Err(_) => (Ok(Bytes::from_static(b" ")), Some(pending)),
             })
         });
@@ -94,15 +114,21 @@ mod tests {
     use axum::http::StatusCode;
     use tokio::sync::oneshot;
 
+    use super::OnDisconnect::{Cancel, Finish};
     use super::*;
 
     /// Runs an operation that takes some milliseconds. The receiver learns of its end.
-    async fn run(agent: &str, size: u64, millis: u64, status: u16) -> (Response, oneshot::Receiver<()>) {
-        let keep_alive = KeepAlive::new(&HeaderMap::from_iter([(USER_AGENT, agent.parse().unwrap())]));
-        let (mut extensions, (end, ended)) = (Extensions::new(), oneshot::channel());
-        extensions.insert(keep_alive.clone());
+    async fn run(
+        agent: &str,
+        size: u64,
+        millis: u64,
+        status: u16,
+        on_disconnect: OnDisconnect,
+    ) -> (Response, oneshot::Receiver<()>) {
+        let mut request = Request::builder().header(USER_AGENT, agent).body(Body::empty()).unwrap();
+        let (keep_alive, (end, ended)) = (KeepAlive::new(&mut request), oneshot::channel());
         let operation = async move {
-            KeepAlive::allow(&extensions, size);
+            KeepAlive::allow(request.extensions(), size, on_disconnect);
             sleep(Duration::from_millis(millis)).await;
             _ = end.send(());
             (StatusCode::from_u16(status).unwrap(), [DECLARATION, b"<Root/>"].concat()).into_response()
@@ -119,22 +145,30 @@ mod tests {
             ("object_store", MIN_CONTENT_BYTES, 21_000, 200),
             ("object_store", MIN_CONTENT_BYTES - 1, 99_000, 503),
         ] {
-            assert_eq!(run(agent, size, millis, 503).await.0.status(), status, "{agent}, {millis} ms");
+            assert_eq!(
+                run(agent, size, millis, 503, Finish).await.0.status(),
+                status,
+                "{agent}, {millis} ms"
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_early_answer_is_completed_only_by_a_success() {
         for (status, body) in [(200, Some([DECLARATION, b"    <Root/>"].concat())), (503, None)] {
-            let (answer, _) = run("", MIN_CONTENT_BYTES, 21_100, status).await;
-            assert_eq!(to_bytes(answer.into_body(), 1_000).await.ok().map(Vec::from), body);
+            for on_disconnect in [Finish, Cancel] {
+                let (answer, _) = run("", MIN_CONTENT_BYTES, 21_100, status, on_disconnect).await;
+                assert_eq!(to_bytes(answer.into_body(), 1_000).await.ok().map(Vec::from), body);
+            }
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_operation_goes_on_if_its_client_leaves_after_the_status() {
-        let (answer, ended) = run("", MIN_CONTENT_BYTES, 30_000, 200).await;
-        drop(answer);
-        assert_eq!(ended.await, Ok(()));
+    async fn an_operation_chooses_whether_it_outlives_its_client() {
+        for (on_disconnect, ends) in [(Finish, true), (Cancel, false)] {
+            let (answer, ended) = run("", MIN_CONTENT_BYTES, 30_000, 200, on_disconnect).await;
+            drop(answer);
+            assert_eq!(ended.await.is_ok(), ends);
+        }
     }
 }

@@ -29,7 +29,7 @@ pub(super) const USUAL_CHUNK_BYTES: usize = 1 << 20;
 const MAX_TAGS: usize = 100_000;
 /// The size below which a frame is copied. Otherwise it would keep a whole buffer of the connection in memory.
 const MIN_SHARED_BYTES: usize = 32 << 10;
-/// The bounds of a [`Budget`], and the size of the bodies that need none.
+/// The bounds of a [share](Budget::share_of) of the memory, and the size of the bodies that need none.
 const BUDGET_BYTES: [u64; 2] = [64 << 20, 256 << 20];
 const FREE_BYTES: usize = 64 << 10;
 /// The longest wait for a lease, and for the next [`MIN_PROGRESS_BYTES`] of a body.
@@ -43,10 +43,13 @@ const MAX_IDLE_GUESTS: usize = 32;
 pub(super) struct Budget(Arc<Semaphore>);
 
 impl Budget {
+    pub(super) fn new(bytes: usize) -> Self {
+        Budget(Arc::new(Semaphore::new(bytes)))
+    }
+
     /// Takes a sixteenth of the node's limit.
-    pub(super) fn new(memory: Option<u64>) -> Self {
-        let bytes = (memory.unwrap_or(u64::MAX) / 16).clamp(BUDGET_BYTES[0], BUDGET_BYTES[1]);
-        Budget(Arc::new(Semaphore::new(bytes as usize)))
+    pub(super) fn share_of(memory: Option<u64>) -> Self {
+        Budget::new((memory.unwrap_or(u64::MAX) / 16).clamp(BUDGET_BYTES[0], BUDGET_BYTES[1]) as usize)
     }
 
     pub(super) async fn lease(&self, bytes: usize) -> S3Result<Option<OwnedSemaphorePermit>> {

@@ -18,7 +18,7 @@ use super::body::{Form, copy_source};
 use super::checksum::{self, fields};
 use super::guard::parameters;
 use super::headers::{self, check_conditions, header_map, text};
-use super::keep_alive::KeepAlive;
+use super::keep_alive::{KeepAlive, OnDisconnect};
 use super::service::{Answer, Effect, Service, decode, real_version, timestamp};
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::Path;
@@ -161,7 +161,7 @@ pub(super) async fn copy(service: &Service, request: S3Request<CopyObjectInput>)
     if source.head.size > CHUNK_BYTES as u64 {
         service.expect_bucket(bucket).await?;
     }
-    KeepAlive::allow(&request.extensions, source.head.size);
+    KeepAlive::allow(&request.extensions, source.head.size, OnDisconnect::Finish);
     let headers = replaced.unwrap_or_else(|| source.head.headers.clone());
     let (mut manifest, hold) =
         if algorithm.is_some_and(|algorithm| checksum::of(&source.head, algorithm).is_none()) {

@@ -14,7 +14,7 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use super::body::{Form, check_size, copy_source};
 use super::checksum::{self, COMPOSITE, FULL_OBJECT, fields};
 use super::headers;
-use super::keep_alive::KeepAlive;
+use super::keep_alive::{KeepAlive, OnDisconnect};
 use super::lists::{STORAGE_CLASS, page_size};
 use super::service::{Answer, Effect, Service, decode, initiator, owner, timestamp};
 use crate::hex::hex;
@@ -131,7 +131,7 @@ pub(super) async fn copy_part(
         Some(Ok(dto::Range::Int { last: Some(_), .. })) => return Err(s3_error!(InvalidRange)),
         Some(_) => return Err(s3_error!(InvalidArgument, "the range of a copy is bytes=FIRST-LAST")),
     };
-    KeepAlive::allow(&request.extensions, range.end - range.start);
+    KeepAlive::allow(&request.extensions, range.end - range.start, OnDisconnect::Cancel);
     let stored = service.copy(&source.content, range, part.form()).await?;
     let (head, time) = part.finish(service, stored).await?;
     let mut result = CopyPartResult { last_modified: Some(timestamp(time)), ..CopyPartResult::default() };
@@ -176,7 +176,7 @@ pub(super) async fn complete(
             let parts = listed.into_iter().zip(parts).map(|(listed, versions)| choose(listed, &versions));
             let manifest = join(decode(&found)?.head, id, parts.collect::<S3Result<_>>()?, sent.as_ref())?;
             check_expected(&manifest.head, size, kind, sent)?;
-            KeepAlive::allow(&request.extensions, manifest.head.size);
+            KeepAlive::allow(&request.extensions, manifest.head.size, OnDisconnect::Finish);
             let hold = service.share(&manifest.content).await?;
             let (path, head) = (object.clone(), manifest.head.clone());
             let end = move |keys: &mut Keyspace| {
@@ -197,7 +197,7 @@ pub(super) async fn complete(
             };
             let manifest = objects.iter().flat_map(decode).find(is_result).ok_or(error)?;
             check_expected(&manifest.head, size, kind, sent)?;
-            KeepAlive::allow(&request.extensions, manifest.head.size);
+            KeepAlive::allow(&request.extensions, manifest.head.size, OnDisconnect::Finish);
             let hold = service.share(&manifest.content).await?;
             if let Some(staged) = service.objects.stage_on_peers(service.level, &hold).await? {
                 staged.confirm().await?;

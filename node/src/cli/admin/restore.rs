@@ -62,12 +62,15 @@ pub(super) fn run(Restore { file, data, shards, alone }: &Restore) -> Result<Exi
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
     crate::storage::private::directory(data);
-    let backup::Restored { keys, missing_chunks, has_members } =
+    let backup::Restored { keys, has_objects, missing_chunks, has_members } =
         backup::restore(input, data, *shards, *alone).map_err(|error| named(error.to_string()))?;
     let has_documents = data.join(crate::storage::files::DOCUMENTS).exists();
     let has_strong = data.join(crate::storage::strong::DIRECTORY).exists();
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
+    if has_objects {
+        line("The objects were restored too. Add --s3 and --s3-key to serve them.");
+    }
     if missing_chunks > 0 {
         line(&format!(
             "The backup lacks {missing_chunks} chunks. Their objects cannot be read until a node with them connects."
