@@ -22,6 +22,10 @@ use crate::kernel::{Causal, DotMap, Full};
 /// takes little more memory, and its values are then moved into the store without another copy. They also fit
 /// into the memory of values that the replica removes meanwhile.
 const MIN_DECODED_RATIO: usize = 3;
+/// A part is extended until its facts take this many times the bytes of its end, or the maximum. Each end repeats
+/// a key, and a slice may have only one long key.
+const FACTS_PER_BOUND: usize = 32;
+const MAX_EXTENDED_BYTES: usize = 32 << 20;
 /// The number of slices that a step frees.
 const FREED_PER_STEP: usize = 8;
 
@@ -43,9 +47,21 @@ struct Part<S> {
     /// Its facts, in one of the two forms.
     encoded: Vec<u8>,
     decoded: S,
+    /// The length of the slices that the decoded facts have come from.
+    decoded_bytes: usize,
     omitted: Option<Version>,
     /// True if both sides had the same facts here when they were compared.
     is_equal: bool,
+}
+
+impl<S> Part<S> {
+    /// Returns true if the next part should become a part of this one.
+    fn takes(&self, next: &Self) -> bool {
+        let bound: usize = self.to.iter().map(Vec::len).sum();
+        (1..bound.saturating_mul(FACTS_PER_BOUND).min(MAX_EXTENDED_BYTES)).contains(&self.decoded_bytes)
+            && next.decoded_bytes > 0
+            && (&self.omitted, self.is_equal) == (&next.omitted, next.is_equal)
+    }
 }
 
 /// The comparison of the omitted facts of one range with those of the receiver.
@@ -122,9 +138,18 @@ impl<S: Columns> Staged<S> {
                 let budget = slice.facts.len() / MIN_DECODED_RATIO;
                 let few = decoded
                     .filter(|facts| end_within(&**facts, facts.names(), Range::ALL, budget).is_empty());
-                let encoded = if few.is_some() { Vec::new() } else { slice.facts };
+                let (encoded, decoded_bytes) =
+                    if few.is_some() { (Vec::new(), slice.facts.len()) } else { (slice.facts, 0) };
                 let decoded = few.map(Causal::into_store).unwrap_or_default();
-                self.parts.push(Part { from, to, encoded, decoded, omitted: slice.omitted, is_equal });
+                let part =
+                    Part { from, to, encoded, decoded, decoded_bytes, omitted: slice.omitted, is_equal };
+                match (self.parts.last_mut(), theirs) {
+                    (Some(last), Some(theirs)) if last.takes(&part) => {
+                        add(&mut last.decoded, part.decoded, theirs.names());
+                        (last.to, last.decoded_bytes) = (part.to, last.decoded_bytes + decoded_bytes);
+                    }
+                    _ => self.parts.push(part),
+                }
             }
             (None, None) => self.theirs = decoded,
             (None, Some(theirs)) => {

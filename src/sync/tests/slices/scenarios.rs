@@ -420,6 +420,25 @@ fn held_relays_are_sent_when_they_are_released_or_before_an_own_write() {
 }
 
 #[test]
+fn staged_slices_with_long_keys_take_little_more_memory_than_these() {
+    const KEY_BYTES: usize = 10_000;
+
+    let [mut sender, mut receiver] = [(); 2].map(|()| Replica::<DotMap<u8, OrSet<String>>>::new());
+    [&mut sender, &mut receiver].into_iter().for_each(|replica| replica.use_slices(KEY_BYTES));
+    sender.edit_at(1, |keys| keys.entry(0).extend((0..200).map(|n| "x".repeat(KEY_BYTES) + &n.to_string())));
+    let (mut snapshot, mut join) = (sender.snapshot().unwrap(), receiver.begin_join().unwrap());
+    let slices: Vec<_> = core::iter::from_fn(|| sender.next_slice(&mut snapshot)).collect();
+    let staged = allocation_counter::measure(|| {
+        slices.iter().for_each(|slice| receiver.join_slice(&mut join, slice).unwrap());
+    });
+    assert!(staged.bytes_max < 230 * KEY_BYTES as u64, "{staged:?}");
+    while receiver.has_work() {
+        receiver.work(2);
+    }
+    assert!(receiver.state() == sender.state());
+}
+
+#[test]
 #[should_panic(expected = "cannot be cut into slices")]
 fn a_text_has_no_slices() {
     Replica::<DotMap<u8, Text>>::new().use_slices(1_000);
