@@ -47,6 +47,7 @@ fn info_counts_commands_errors_and_bytes() {
         "arch_bits:",
         "total_net_input_bytes:41\r",
         "total_net_output_bytes:111\r",
+        "instantaneous_output_kbps:",
         "errorstat_ERR:count=2\r",
     ] {
         assert!(info.contains(line), "{line}: {info}");

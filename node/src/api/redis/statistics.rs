@@ -24,8 +24,10 @@ pub(super) struct Statistics {
     pub(super) input_bytes: u64,
     pub(super) output_bytes: u64,
     pub(super) rejected_connections: u64,
-    /// The monotonic time and the number of calls at the last sample, and the calls per second before it.
-    rate: (u64, u64, u64),
+    /// The monotonic time of the last sample, and the calls, the input bytes and the output bytes up to it.
+    sampled: (u64, [u64; 3]),
+    /// The same three for each second before that sample.
+    pub(super) rates: [u64; 3],
 }
 
 #[derive(Default)]
@@ -83,16 +85,13 @@ impl Statistics {
             .for_each(|count| *count -= 1);
     }
 
-    /// Measures the calls per second, at most once in a second. `now` is in milliseconds.
+    /// Measures the rates, at most once in a second. `now` is in milliseconds.
     pub(super) fn sample(&mut self, now: u64) {
-        let (at, calls, _) = self.rate;
+        let ((at, before), totals) = (self.sampled, [self.calls, self.input_bytes, self.output_bytes]);
         if now >= at + 1_000 {
-            self.rate = (now, self.calls, (self.calls - calls) * 1_000 / (now - at));
+            self.rates = std::array::from_fn(|n| (totals[n] - before[n]) * 1_000 / (now - at));
+            self.sampled = (now, totals);
         }
-    }
-
-    pub(super) fn calls_per_second(&self) -> u64 {
-        self.rate.2
     }
 
     fn command(&mut self, name: &'static str) -> &mut CommandStats {

@@ -122,11 +122,14 @@ fn persistence(Call { db, .. }: &Call<'_>, fields: &mut Fields) {
 }
 
 fn stats(Call { db, clients, .. }: &Call<'_>, fields: &mut Fields) {
+    let [calls, input, output] = clients.statistics.rates;
     fields.add("total_connections_received", db.stats.connections);
     fields.add("total_commands_processed", db.stats.commands);
-    fields.add("instantaneous_ops_per_sec", clients.statistics.calls_per_second());
+    fields.add("instantaneous_ops_per_sec", calls);
     fields.add("total_net_input_bytes", clients.statistics.input_bytes);
     fields.add("total_net_output_bytes", clients.statistics.output_bytes);
+    fields.add("instantaneous_input_kbps", format!("{:.2}", input as f64 / 1_024.0));
+    fields.add("instantaneous_output_kbps", format!("{:.2}", output as f64 / 1_024.0));
     fields.add("rejected_connections", clients.statistics.rejected_connections);
     fields.add("expired_keys", db.keys.stats().expired);
     fields.add("evicted_keys", db.keys.stats().evicted);
