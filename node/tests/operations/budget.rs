@@ -71,8 +71,15 @@ fn a_full_node_takes_writes_again_after_scattered_deletions() {
         (0..20_000).position(is_refused).unwrap()
     };
     assert_eq!(["SET lock me", "SADD todo a"].map(|command| client.ask(command)), ["+OK", ":1"]);
+    assert_eq!(client.ask("XGROUP CREATE jobs old 0 MKSTREAM"), "+OK");
     let count = fill(&mut client, "old");
+    // A transaction is refused as a whole, and a script that has written goes on.
+    client.ask("MULTI");
+    assert_eq!(client.ask("XGROUP DESTROY jobs old"), "+QUEUED");
+    assert_refused(&client.ask("XGROUP CREATE jobs new 0"));
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
     for command in [
+        "EVAL redis.call('xgroup','destroy','jobs','old');redis.call('xgroup','create','jobs','new',0);return(1) 0",
         "GETEX lock EX 99",
         "PERSIST lock",
         "DELIFEQ lock me",

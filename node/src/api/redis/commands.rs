@@ -311,9 +311,13 @@ fn count_reads(call: &mut Call<'_>, positions: impl Iterator<Item = usize>) {
 
 /// Fails for a write if the disk has failed, or if the memory is full.
 fn may_run(db: &Db, command: &Command, subcommand: Option<&impl AsRef<[u8]>>) -> Result<(), Error> {
-    let is_get =
-        command.has(Flags::GETS) && subcommand.is_some_and(|it| it.as_ref().eq_ignore_ascii_case(b"get"));
-    if command.kind == Kind::Write && !is_get { db.admit_write(command.needs_room(db)) } else { Ok(()) }
+    let subcommand = subcommand.map(AsRef::as_ref);
+    let is_get = command.has(Flags::GETS) && subcommand.is_some_and(|it| it.eq_ignore_ascii_case(b"get"));
+    if command.kind == Kind::Write && !is_get {
+        db.admit_write(command.needs_room(db, subcommand))
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns true if a request would reset a counter or an expired value before the node has caught up.

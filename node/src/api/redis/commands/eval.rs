@@ -252,7 +252,8 @@ impl<'a, 'b> Host<'a, 'b> {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         if command.is_write() {
-            self.call.db.admit_write(command.needs_room(self.call.db) && !self.is_admitted)?;
+            let needs_room = command.needs_room(self.call.db, args.get(1).copied());
+            self.call.db.admit_write(needs_room && !self.is_admitted)?;
         }
         // A script can pass one long string many times. The parser has this limit for clients.
         let bytes = args.iter().fold(0, |sum: usize, word| sum.saturating_add(word.len()));

@@ -37,6 +37,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("xgroup", -2, SECOND, groups::manage)
         .subcommands(subcommands::XGROUP)
         .with(Flags::FREES)
+        .with(Flags::CREATES)
         .resets(ADDS),
     write("xack", -4, ONE, groups::acknowledge).with(Flags::FREES).resets(ADDS),
     write("xclaim", -6, ONE, groups::claim).with(Flags::FREES).resets(ADDS),

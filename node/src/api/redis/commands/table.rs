@@ -67,6 +67,8 @@ impl Flags {
     pub(super) const FREES: Flags = Flags(1);
     /// A write that frees about as much as it adds. It is executed then too, but claims the memory for its copy.
     pub(super) const MOVES: Flags = Flags(1 << 16);
+    /// A write that [frees](Self::FREES) memory, except with a subcommand that begins with `CREATE`.
+    pub(super) const CREATES: Flags = Flags(1 << 19);
     /// Only inspects its keys, which is no use for LRU and LFU.
     pub(super) const NO_TOUCH: Flags = Flags(1 << 17);
     /// A read whose keys count neither as hits nor as misses.
@@ -292,7 +294,12 @@ impl Command {
     }
 
     /// Returns true if a full node refuses the command.
-    pub(super) fn needs_room(&self, db: &Db) -> bool {
+    pub(super) fn needs_room(&self, db: &Db, subcommand: Option<&[u8]>) -> bool {
+        if self.has(Flags::CREATES) {
+            return subcommand
+                .and_then(|it| it.get(..6))
+                .is_some_and(|it| it.eq_ignore_ascii_case(b"create"));
+        }
         // Each move may lead to a longer name.
         self.adds_data() && (!self.has(Flags::MOVES) || db.memory.is_far_over())
     }

@@ -86,7 +86,6 @@ pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
     }
     if what.starts_with("create") {
         check_name(if what == "create" { name } else { args[4] })?;
-        call.db.admit_write(true)?;
         call.db.claim(|_| size_of_all(args))?;
     }
     let stream = call.db.keys.stream(key)?;
