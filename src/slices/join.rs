@@ -22,11 +22,11 @@ use crate::kernel::{Causal, DotMap, Full};
 /// takes little more memory, and its values are then moved into the store without another copy. They also fit
 /// into the memory of values that the replica removes meanwhile.
 const MIN_DECODED_RATIO: usize = 3;
-/// A part is extended until its facts take this many times the bytes of its end, or the maximum. Each end repeats
-/// a key, and a slice may have only one long key.
-const FACTS_PER_BOUND: usize = 32;
+/// A part is extended until it has this many times the bytes of its end, or the maximum. Each end repeats a key,
+/// and a slice may have only one long key.
+const MIN_END_RATIO: usize = 32;
 const MAX_EXTENDED_BYTES: usize = 32 << 20;
-/// The number of slices that a step frees.
+/// The number of parts that a step frees. One of the maximum size counts as all.
 const FREED_PER_STEP: usize = 8;
 
 /// The slices of a state that have arrived.
@@ -57,8 +57,9 @@ struct Part<S> {
 impl<S> Part<S> {
     /// Returns true if the next part should become a part of this one.
     fn takes(&self, next: &Self) -> bool {
-        let bound: usize = self.to.iter().map(Vec::len).sum();
-        (1..bound.saturating_mul(FACTS_PER_BOUND).min(MAX_EXTENDED_BYTES)).contains(&self.decoded_bytes)
+        // A merge moves the inner keys, but copies those of the root. Many long ones would make a long step.
+        let end: usize = self.to.iter().skip(1).map(Vec::len).sum();
+        (1..end.saturating_mul(MIN_END_RATIO).min(MAX_EXTENDED_BYTES)).contains(&self.decoded_bytes)
             && next.decoded_bytes > 0
             && (&self.omitted, self.is_equal) == (&next.omitted, next.is_equal)
     }
@@ -162,7 +163,12 @@ impl<S: Columns> Staged<S> {
 
     /// Frees some slices of a transfer that was given up. Returns true if none is left.
     pub(crate) fn free_some(&mut self) -> bool {
-        self.parts.truncate(self.parts.len().saturating_sub(FREED_PER_STEP));
+        let mut freed = 0;
+        while freed < FREED_PER_STEP
+            && let Some(part) = self.parts.pop()
+        {
+            freed += 1 + part.decoded_bytes / (MAX_EXTENDED_BYTES / FREED_PER_STEP);
+        }
         self.parts.is_empty()
     }
 
@@ -252,7 +258,7 @@ impl<K: Element + Ord, S> Part<DotMap<K, S>> {
 }
 
 impl<K: Element + Ord, S> Staged<DotMap<K, S>> {
-    /// Returns true if it is certain that the sender has none of some facts of a key; `None` until its slice is here.
+    /// Returns true if it is certain that the sender has none of some facts of a key; `None` until its part is complete.
     pub(crate) fn lacks(&self, key: &K, dots: &Version) -> Option<bool> {
         let theirs = self.theirs.as_ref()?;
         if !dots.intersects(theirs.version()) && !dots.intersects(theirs.ahead()) {
