@@ -78,6 +78,10 @@ fn a_full_node_takes_writes_again_after_scattered_deletions() {
     assert_eq!(client.ask("XGROUP DESTROY jobs old"), "+QUEUED");
     assert_refused(&client.ask("XGROUP CREATE jobs new 0"));
     assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    for command in ["MULTI", "SPOP todo", "EVAL redis.call('sadd','done','a') 0"] {
+        client.ask(command);
+    }
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
     for command in [
         "EVAL redis.call('xgroup','destroy','jobs','old');redis.call('xgroup','create','jobs','new',0);return(1) 0",
         "GETEX lock EX 99",

@@ -26,7 +26,7 @@ pub(super) struct Statistics {
     pub(super) rejected_connections: u64,
     /// The monotonic time of the last sample, and the calls, the input bytes and the output bytes up to it.
     sampled: (u64, [u64; 3]),
-    /// The same three for each second before that sample.
+    /// The same three per second, between the last two samples.
     pub(super) rates: [u64; 3],
 }
 

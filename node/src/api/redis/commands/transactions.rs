@@ -59,8 +59,15 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     // If one write is refused now, none of them is executed.
     let abort =
         |error: Error| format!("EXECABORT Transaction discarded because of: {}", &*ErrorReply::from(error));
+    let (mut writes, mut has_script) = (0, false);
     for (command, request) in transaction.requests.iter().filter_map(|it| Some((find(&it[0])?, it))) {
         may_run(call.db, command, request.get(1)).map_err(abort)?;
+        writes += usize::from(command.kind == Kind::Write);
+        has_script |= command.kind == Kind::Write && command.has(Flags::SCRIPT);
+    }
+    // A script shows only while it runs whether it adds data.
+    if has_script && writes > 1 {
+        call.db.admit_write(true).map_err(abort)?;
     }
     // An empty answer tells the client that a watched key has changed.
     if !watched.is_unchanged(&call.db.keys) {
