@@ -323,6 +323,25 @@ fn uploads_completions_and_copies_each_have_a_limit_of_their_own() {
 }
 
 #[test]
+fn stalled_requests_with_a_large_xml_block_no_smaller_ones() {
+    let place = Data::new("objects-stalled-xml");
+    let host = alone(&place);
+    let mut stalled = Vec::new();
+    for request in ["POST /shop/a?uploadId=1", "POST /shop?delete="] {
+        let head = host.s3().sign(request, &[], 16 * MIB);
+        for _ in 0..20 {
+            let mut stream = stall(&host, &head);
+            assert!(is_admitted(&stream, 20), "{request}");
+            // The first four get all large buffers.
+            stream.write_all(&vec![b' '; if stalled.len() < 4 { 2 * MIB } else { 1 }]).unwrap();
+            stalled.push(stream);
+        }
+    }
+    host.ok("PUT /shop/b", &vec![1; 3 * MIB]);
+    assert!(is_admitted(&stall(&host, &host.s3().sign("POST /shop/b?uploadId=1", &[], 100)), 20));
+}
+
+#[test]
 fn only_a_few_connections_of_presigned_urls_are_kept_alive() {
     let place = Data::new("objects-guests");
     let host = alone(&place);

@@ -19,7 +19,7 @@ use s3s::region::Region;
 use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
-use super::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES, USUAL_CHUNK_BYTES};
+use super::limits::{Budget, Guests, Intake, USUAL_BUFFERED_BYTES};
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::{ConnectionPermit, Visitor};
 
@@ -268,21 +268,21 @@ fn lists(words: &str, word: &str) -> bool {
     words.split(' ').any(|listed| listed == word)
 }
 
-/// The memory for running requests. An upload keeps its first lease while it waits for a second one, so a single
+/// The memory for running requests. A request keeps its first lease while it waits for a second one, so a single
 /// budget could deadlock. Lists must not wait for slow uploads, nor uploads for slow copies.
 pub(super) struct Budgets {
     bodies: Budget,
     completions: Budget,
     copies: Budget,
-    large_chunks: Budget,
+    large_buffers: Budget,
     lists: Budget,
 }
 
 impl Budgets {
     pub(super) fn new(memory: Option<u64>) -> Self {
-        let [bodies, large_chunks, lists] = [memory; 3].map(Budget::share_of);
+        let [bodies, large_buffers, lists] = [memory; 3].map(Budget::share_of);
         let [completions, copies] = [DETACHED_BYTES; 2].map(Budget::new);
-        Budgets { bodies, completions, copies, large_chunks, lists }
+        Budgets { bodies, completions, copies, large_buffers, lists }
     }
 }
 
@@ -331,25 +331,16 @@ impl S3Access for Access {
         }
 
         let budgets = &self.budgets[usize::from(is_presigned)];
-        let body_bytes = match length(headers) {
-            Some(len) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
-            None if is_aws_chunked(headers) || headers.contains_key("transfer-encoding") => {
-                MAX_BUFFERED_BYTES
-            }
-            None => 0,
-        };
-        let (budget, bytes) = match (operation, length(headers)) {
+        intake.iter().for_each(|intake| intake.lease_large_buffer_from(&budgets.large_buffers));
+        let is_chunked = is_aws_chunked(headers) || headers.contains_key("transfer-encoding");
+        let body_bytes = length(headers).unwrap_or(if is_chunked { u64::MAX } else { 0 });
+        let body_up_to = |max: usize| body_bytes.min(max as u64) as usize;
+        let (budget, bytes) = match operation {
             _ if operation.starts_with("List") => (&budgets.lists, LIST_BYTES),
-            ("CopyObject" | "UploadPartCopy", _) => (&budgets.copies, CHUNK_BYTES),
-            ("CompleteMultipartUpload", _) => (&budgets.completions, body_bytes.max(CHUNK_BYTES)),
-            ("PutObject" | "UploadPart", Some(_)) if !is_aws_chunked(headers) => {
-                (&budgets.bodies, body_bytes.min(CHUNK_BYTES))
-            }
-            ("PutObject" | "UploadPart", Some(_)) => {
-                intake.iter().for_each(|intake| intake.lease_large_chunks_from(&budgets.large_chunks));
-                (&budgets.bodies, body_bytes.min(CHUNK_BYTES + USUAL_CHUNK_BYTES))
-            }
-            _ => (&budgets.bodies, body_bytes),
+            "CopyObject" | "UploadPartCopy" => (&budgets.copies, CHUNK_BYTES),
+            "CompleteMultipartUpload" => (&budgets.completions, CHUNK_BYTES),
+            _ if is_aws_chunked(headers) => (&budgets.bodies, body_up_to(CHUNK_BYTES + USUAL_BUFFERED_BYTES)),
+            _ => (&budgets.bodies, body_up_to(CHUNK_BYTES)),
         };
         let lease = budget.lease(bytes).await?;
         context.extensions_mut().insert(Arc::new(lease));

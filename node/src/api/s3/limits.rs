@@ -23,8 +23,8 @@ use crate::peers::strangers::ConnectionPermit;
 
 /// The largest XML body, and the largest chunk of an `aws-chunked` one.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
-/// The chunk of an `aws-chunked` body that the first lease of an upload covers. boto3 sends this size, and most others less.
-pub(super) const USUAL_CHUNK_BYTES: usize = 1 << 20;
+/// The XML body or chunk that the first lease of a request covers. boto3 sends chunks of this size, and most others less.
+pub(super) const USUAL_BUFFERED_BYTES: usize = 1 << 20;
 /// The maximum number of tags in an XML body, enough for 10,000 parts. An empty element takes 50 times its size.
 const MAX_TAGS: usize = 100_000;
 /// The size below which a frame is copied. Otherwise it would keep a whole buffer of the connection in memory.
@@ -94,8 +94,10 @@ impl Guests {
 pub(super) struct Intake {
     /// The bytes that `s3s` has read, and has not passed on.
     buffered: AtomicUsize,
-    /// The source of a second lease, for an upload with a chunk beyond [`USUAL_CHUNK_BYTES`].
-    large_chunks: OnceLock<Budget>,
+    /// The source of a second lease, which is taken only when more than [`USUAL_BUFFERED_BYTES`] have arrived.
+    large_buffers: OnceLock<Budget>,
+    /// The second lease of an XML body. Its parsed form lives as long as the request.
+    xml_lease: OnceLock<Option<OwnedSemaphorePermit>>,
     /// The reason why the body was cut off. `s3s` would report an internal error.
     refusal: Mutex<Option<S3Error>>,
     /// For an XML body, the operation and the headers of its request.
@@ -110,8 +112,8 @@ impl Intake {
         _ = self.xml.lock().map(|mut xml| *xml = Some((operation.into(), headers.clone())));
     }
 
-    pub(super) fn lease_large_chunks_from(&self, budget: &Budget) {
-        _ = self.large_chunks.set(budget.clone());
+    pub(super) fn lease_large_buffer_from(&self, budget: &Budget) {
+        _ = self.large_buffers.set(budget.clone());
     }
 
     /// Records that `s3s` has passed bytes on. It reads no more until it has passed on all of a chunk.
@@ -159,7 +161,7 @@ struct Frames {
     inner: BodyDataStream,
     intake: Arc<Intake>,
     max_buffered: usize,
-    /// The second lease, from the first large chunk on.
+    /// The second lease, from the first large buffer on.
     lease: Option<OwnedSemaphorePermit>,
     /// The end of the present wait for progress, and the bytes since its beginning.
     deadline: Option<Instant>,
@@ -175,6 +177,7 @@ impl Frames {
         while let Some(bytes) = self.next_frame().await? {
             xml.extend_from_slice(&bytes);
         }
+        _ = self.intake.xml_lease.set(self.lease.take());
         check_xml(&xml, &headers, &operation)?;
         if operation == "DeleteObjects" {
             _ = self.intake.resolved.lock().map(|mut resolved| *resolved = resolve_references(&xml));
@@ -198,8 +201,8 @@ impl Frames {
                 "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB"
             ));
         }
-        if buffered > USUAL_CHUNK_BYTES + USUAL_CHUNK_BYTES / 8
-            && let (Some(budget), None) = (self.intake.large_chunks.get(), &self.lease)
+        if buffered > USUAL_BUFFERED_BYTES + USUAL_BUFFERED_BYTES / 8
+            && let (Some(budget), None) = (self.intake.large_buffers.get(), &self.lease)
         {
             self.lease = budget.lease(self.max_buffered.min(MAX_BUFFERED_BYTES)).await?;
             // The client is not to blame for that wait.
