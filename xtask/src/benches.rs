@@ -23,8 +23,8 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sync links [keep]          30 s  open links; `keep` adds other libraries, and updates docs/sync.md
   hub [latency]             5 min  the hub of a node beside Hocuspocus; needs npm. The latency alone takes 1 min
   node [PICTURES] [PART]...        the node beside Redis and Valkey, in twelve minutes. The parts are rates, shapes, bulk, types,
-                                   scripts, memory, disk, three, http, eviction, storage, counter, large, replication,
-                                   consistency; --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
+                                   scripts, memory, disk, three, working_set, http, eviction, storage, counter, large,
+                                   replication, consistency; --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
   strong [PICTURES] [PART]...      the strong keyspace beside three nodes of etcd, in three minutes. The parts are latency,
                                    throughput, failover and eventual
   objects [PART]...                objects beside three nodes of Garage, in 25 minutes. The parts are large, small,
