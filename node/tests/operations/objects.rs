@@ -332,13 +332,48 @@ fn stalled_requests_with_a_large_xml_block_no_smaller_ones() {
         for _ in 0..20 {
             let mut stream = stall(&host, &head);
             assert!(is_admitted(&stream, 20), "{request}");
-            // The first four get all large buffers.
-            stream.write_all(&vec![b' '; if stalled.len() < 4 { 2 * MIB } else { 1 }]).unwrap();
+            stream.write_all(b"<").unwrap();
             stalled.push(stream);
         }
     }
     host.ok("PUT /shop/b", &vec![1; 3 * MIB]);
     assert!(is_admitted(&stall(&host, &host.s3().sign("POST /shop/b?uploadId=1", &[], 100)), 20));
+}
+
+#[test]
+fn a_large_xml_waits_only_for_other_large_ones() {
+    let place = Data::new("objects-large-xml");
+    let host = alone(&place);
+    // Each request takes a large buffer. It sends more than the sockets can hold, so the node has read it.
+    let take_all = |head: String, start: &[u8]| {
+        [(); 16].map(|()| {
+            let mut stream = stall(&host, &head);
+            stream.write_all(&[start, &vec![b' '; 14 * MIB]].concat()).unwrap();
+            stream
+        })
+    };
+    let xml = format!("<Delete>{}<Object><Key>a</Key></Object></Delete>", " ".repeat(2 * MIB));
+    let delete = || host.ok("POST /shop?delete=", xml.as_bytes()).elements("Key");
+    let uploads = take_all(host.s3().sign("PUT /shop/a", &aws_chunked("99000000"), 100 * MIB), b"f00000\r\n");
+    assert_eq!(delete(), ["a"]);
+    drop(uploads);
+    let completions = take_all(host.s3().sign("POST /shop/a?uploadId=1", &[], 16 * MIB), b"");
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(delete);
+        sleep(Duration::from_secs(2));
+        assert!(!waiting.is_finished());
+        drop(completions);
+        assert_eq!(waiting.join().unwrap(), ["a"]);
+    });
+}
+
+#[test]
+fn a_chunk_beyond_the_declared_length_is_not_buffered() {
+    let place = Data::new("objects-long-chunk");
+    let host = alone(&place);
+    let head = host.s3().sign("PUT /shop/a", &aws_chunked("1"), 2 * MIB);
+    let answer = host.s3().send(&head, &[&b"100000\r\n"[..], &vec![0; 900_000]].concat()).unwrap();
+    assert_eq!(answer.elements("Code"), ["EntityTooLarge"]);
 }
 
 #[test]
@@ -533,6 +568,20 @@ fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
     assert_eq!(rejoin(&["backup", &own, &place.at("backup")]).0, 1);
     two.start(&[one.ports[0]], "one");
     agree(&one, &two);
+    assert!(fs::read(&file).unwrap() == bytes);
+}
+
+#[test]
+fn a_copy_fetches_the_chunks_that_its_node_lacks() {
+    let place = Data::new("objects-copy-fetches");
+    let [mut one, mut two] = hosts(&place);
+    connect(&mut one, &mut two, "all");
+    let bytes = content(1, 100_000);
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &bytes);
+    let file = chunk_files(&one.data).remove(0);
+    fs::remove_file(&file).unwrap();
+    assert_eq!(one.ask("PUT /shop/b", &[("x-amz-copy-source", "shop/a")], b"").status, 200);
     assert!(fs::read(&file).unwrap() == bytes);
 }
 

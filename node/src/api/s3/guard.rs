@@ -274,15 +274,16 @@ pub(super) struct Budgets {
     bodies: Budget,
     completions: Budget,
     copies: Budget,
-    large_buffers: Budget,
+    large_chunks: Budget,
+    large_xml: Budget,
     lists: Budget,
 }
 
 impl Budgets {
     pub(super) fn new(memory: Option<u64>) -> Self {
-        let [bodies, large_buffers, lists] = [memory; 3].map(Budget::share_of);
+        let [bodies, large_chunks, large_xml, lists] = [memory; 4].map(Budget::share_of);
         let [completions, copies] = [DETACHED_BYTES; 2].map(Budget::new);
-        Budgets { bodies, completions, copies, large_buffers, lists }
+        Budgets { bodies, completions, copies, large_chunks, large_xml, lists }
     }
 }
 
@@ -331,7 +332,8 @@ impl S3Access for Access {
         }
 
         let budgets = &self.budgets[usize::from(is_presigned)];
-        intake.iter().for_each(|intake| intake.lease_large_buffer_from(&budgets.large_buffers));
+        let large = if WITH_XML.contains(&operation) { &budgets.large_xml } else { &budgets.large_chunks };
+        intake.iter().for_each(|intake| intake.lease_large_buffer_from(large));
         let is_chunked = is_aws_chunked(headers) || headers.contains_key("transfer-encoding");
         let body_bytes = length(headers).unwrap_or(if is_chunked { u64::MAX } else { 0 });
         let body_up_to = |max: usize| body_bytes.min(max as u64) as usize;

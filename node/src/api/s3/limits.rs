@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{self, ALGORITHMS};
-use super::headers::{length, text};
+use super::headers::{is_aws_chunked, length, text};
 use crate::hex::hex;
 use crate::peers::strangers::ConnectionPermit;
 
@@ -134,9 +134,10 @@ impl Intake {
         if body.is_end_stream() {
             return s3s::Body::empty();
         }
-        // The lease of the request is for the length that it names. The last frame may reach beyond its chunk.
+        // The lease of the request is for the length that it names. `s3s` accepts a chunk beyond that length.
         let len = length(headers).unwrap_or(u64::MAX).min(MAX_BUFFERED_BYTES as u64) as usize;
-        let max_buffered = len + len / 8 + (1 << 20);
+        let slack = if is_aws_chunked(headers) { len + FREE_BYTES } else { usize::MAX };
+        let max_buffered = len + len / 8 + slack.min(1 << 20);
         let frames = Frames {
             inner: body.into_data_stream(),
             intake: self,
@@ -198,7 +199,7 @@ impl Frames {
         if buffered > self.max_buffered {
             return Err(s3_error!(
                 EntityTooLarge,
-                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB"
+                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB, and the length of its request"
             ));
         }
         if buffered > USUAL_BUFFERED_BYTES + USUAL_BUFFERED_BYTES / 8

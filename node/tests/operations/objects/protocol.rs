@@ -26,6 +26,44 @@ fn a_bucket_may_be_in_the_host_name() {
 }
 
 #[test]
+fn a_bucket_has_a_head_and_a_location() {
+    let place = Data::new("objects-bucket");
+    let host = alone(&place);
+    for (bucket, status) in [("shop", 200), ("other", 404)] {
+        for request in [format!("HEAD /{bucket}"), format!("GET /{bucket}?location=")] {
+            let answer = host.s3().begin(&host.s3().sign(&request, &[], 0), b"").unwrap();
+            assert_eq!(answer.status, status, "{request}");
+        }
+    }
+}
+
+#[test]
+fn a_read_obeys_its_conditions() {
+    let place = Data::new("objects-conditions");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    let head = host.ok("GET /shop/a", b"").head;
+    let [etag, written] =
+        ["ETag: ", "Last-Modified: "].map(|name| head.lines().find_map(|it| it.strip_prefix(name)).unwrap());
+    let (other, earlier) = ("\"0\"", "Sat, 01 Jan 2000 00:00:00 GMT");
+    for (conditions, status) in [
+        (&[("if-match", etag)][..], 200),
+        (&[("if-match", other)], 412),
+        (&[("if-none-match", etag)], 304),
+        (&[("if-none-match", other)], 200),
+        (&[("if-modified-since", written)], 304),
+        (&[("if-modified-since", earlier)], 200),
+        (&[("if-unmodified-since", written)], 200),
+        (&[("if-unmodified-since", earlier)], 412),
+        // A tag takes precedence over a date.
+        (&[("if-match", etag), ("if-unmodified-since", earlier)], 200),
+        (&[("if-none-match", other), ("if-modified-since", written)], 200),
+    ] {
+        assert_eq!(host.ask("GET /shop/a", conditions, b"").status, status, "{conditions:?}");
+    }
+}
+
+#[test]
 fn a_repeated_completion_succeeds_only_with_the_same_parts() {
     let place = Data::new("objects-repeated");
     let host = alone(&place);
