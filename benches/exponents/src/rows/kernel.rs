@@ -99,7 +99,7 @@ pub const TRANSACTIONS: &[Row] = &[
         });
     }),
     row(
-        "Edit<Dots>::write add overwrite add_or_combine clear, Edit<_>::replica inner fmt",
+        "Edit<Dots>::write write_where add overwrite add_or_combine clear, Edit<_>::replica inner fmt",
         "n facts, n times",
         |order| {
             let mut dots = writer::<Dots<u64>>(1);
@@ -112,6 +112,7 @@ pub const TRANSACTIONS: &[Row] = &[
             measured(|| {
                 dots.edit_at(0, |dots| {
                     dots.add_or_combine(1, |a, b| a.checked_add(*b));
+                    dots.write_where(1, |old| old % 2 == 0);
                     dots.overwrite(1);
                     dots.write(2);
                     dots.clear();
@@ -121,7 +122,7 @@ pub const TRANSACTIONS: &[Row] = &[
         },
     ),
     each(
-        "SortedMap::from_iter insert remove iter partition_point len is_empty fmt, Entries::clone fmt",
+        "SortedMap::from_iter insert get remove iter partition_point len is_empty fmt, Entries::clone fmt",
         "n keys",
         |order| {
             measured(|| {
@@ -130,6 +131,7 @@ pub const TRANSACTIONS: &[Row] = &[
                     map.insert(2 * n + 1, ());
                     let rank = map.partition_point(|key| *key < 2 * n);
                     assert_eq!(map.iter().clone().nth(rank), Some((&(2 * n), &())));
+                    assert_eq!(map.get(&(2 * n)), Some(&()));
                     map.remove(&(2 * n));
                 }
                 (map.len(), map.is_empty(), format!("{map:?} {:?}", map.iter()))

@@ -84,7 +84,7 @@ pub const ROWS: &[Row] = &[
     row(PACKED, "n small values", |order| pack(order, |n| n)),
     row(PACKED, "a value with n members", |order| pack(order, |_| 0)),
     row(
-        "PackedMap::len is_empty get range partition_point entry remove clone eq fmt, PackedValue::peek is_packed clone fmt",
+        "PackedMap::len is_empty get range partition_point clone eq fmt, Edit<PackedMap>::entry remove, PackedValue::peek is_packed clone fmt",
         "n small values",
         pack_log,
     ),
@@ -126,16 +126,18 @@ pub const ROWS: &[Row] = &[
         },
     ),
     row(
-        "Replica::use_slices snapshot next_slice log_position combine_since compact_since, Snapshot::is_done, Causal::from_slices",
+        "Replica::use_slices snapshot next_slice log_position deltas_since combine_since compact_since, Snapshot::is_done, Causal::from_slices",
         "n keys, each replaced during the snapshot",
         |order| {
             let mut replica = sliced(0, order);
+            replica.keep_log(LogBounds::default());
             let (mut snapshot, mut slices) = (replica.snapshot().expect("it is idle"), Vec::new());
-            let start = replica.log_position();
+            let (start, seen) = (replica.log_position(), replica.version().clone());
             times(order, |n| {
                 replica.edit_at(0, |keys| keys.entry(n).reset());
                 slices.extend((n % 8 == 0).then(|| replica.next_slice(&mut snapshot)).flatten());
             });
+            measured(|| replica.deltas_since(&seen, 8).expect("the log has them").count());
             measured(|| {
                 (
                     replica.combine_since(start),
