@@ -87,7 +87,7 @@ impl Fault {
             Fault::Pause(host) => hosts[*host].signal("CONT"),
             Fault::Partition(..) | Fault::OneWay(..) => self.each_direction(uncut),
             Fault::FullDisk(node) => hosts[*node].free_disk(),
-            Fault::SlowDisk(node) => hosts[*node].speed_disk_up(),
+            Fault::SlowDisk(node) => hosts[*node].end_trace(),
             Fault::Clock(node, _) => hosts[*node].set_clock(0),
             Fault::Snapshot(..) | Fault::DeleteStream | Fault::DeleteMessages => {}
             Fault::Rewind => {

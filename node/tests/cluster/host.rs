@@ -47,7 +47,7 @@ pub(crate) struct Host {
     /// The port that the program listens on once it has started.
     port: u16,
     process: Option<Child>,
-    /// The `strace` that slows the disk down.
+    /// The `strace` that is attached to the program.
     tracer: Option<Child>,
 }
 
@@ -151,17 +151,17 @@ impl Host {
 
     /// Delays each wait for the disk by 300 ms.
     pub(crate) fn slow_disk_down(&mut self) {
-        let tracer = Command::new("strace")
-            .args(
-                "-qq -f -o /dev/null -e fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=300ms -p"
-                    .split(' '),
-            )
-            .arg(self.process.as_ref().unwrap().id().to_string())
-            .spawn();
+        self.trace("-o /dev/null -e fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=300ms");
+    }
+
+    /// Attaches `strace` with some options.
+    pub(crate) fn trace(&mut self, options: &str) {
+        let id = self.process.as_ref().unwrap().id();
+        let tracer = Command::new("strace").args(format!("-qq -f {options} -p {id}").split(' ')).spawn();
         self.tracer = Some(tracer.unwrap());
     }
 
-    pub(crate) fn speed_disk_up(&mut self) {
+    pub(crate) fn end_trace(&mut self) {
         let mut tracer = self.tracer.take().unwrap();
         assert_eq!(tracer.try_wait().unwrap(), None, "strace has ended early");
         shell(&format!("kill {}", tracer.id()));

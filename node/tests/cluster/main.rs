@@ -11,7 +11,7 @@
 //! applications, promises   clients at a high rate, and the checker of expiry, counters and stock
 //! documents                clients of the hubs, and the check of their confirmed edits
 //! jobs                     a queue of scripts and a consumer group, and the check of its jobs
-//! objects                  S3 clients, and the check of their objects and chunks
+//! objects                  S3 clients, the check of their objects and chunks, and tests of the disk
 //! load, history            clients at a low rate, and the checker of consistency
 //! client, nats             requests to nodes and servers
 //! host, sandbox            machines and their network, inside namespaces

@@ -4,15 +4,18 @@
 //! it, so the deletion has seen the put.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
 use fastrand::Rng;
 
+use crate::cluster::{Cluster, Layout};
 use crate::common::s3::{S3, chunk_files, chunk_name, content};
 use crate::host::{Host, address};
 use crate::load::Shared;
+use crate::sandbox::{eventually, isolated};
 
 pub(crate) const PORT: u16 = 9000;
 /// The file with the keys.
@@ -97,4 +100,58 @@ pub(crate) fn check(hosts: &[Host], confirmed: &Confirmed) -> Result<(), String>
         lists.insert(keys);
     }
     (lists.len() <= 1).then_some(()).ok_or(format!("the nodes have different objects: {lists:?}"))
+}
+
+/// Starts one node with an empty bucket, and without clients.
+fn start_alone() -> Cluster {
+    let mut cluster = Cluster::start(Layout { linked: 1, has_applications: true, ..Layout::default() }, 0);
+    cluster.load.stop();
+    assert_eq!(client(0).ask("PUT /files", &[], b"").unwrap().status, 200);
+    cluster
+}
+
+#[test]
+fn a_full_disk_leaves_no_manifest() {
+    isolated(|| {
+        let (cluster, large) = (start_alone(), content(1, 3 << 20));
+        let ask = |request: &str, body: &[u8]| client(0).ask(request, &[], body).unwrap();
+        assert_eq!(ask("PUT /files/old", b"former").status, 200);
+        cluster.hosts[0].fill_disk();
+        assert_eq!(["PUT /files/old", "PUT /files/new"].map(|put| ask(put, &large).status), [507; 2]);
+        cluster.hosts[0].free_disk();
+        assert_eq!(ask("GET /files", b"").elements("Key"), ["old"]);
+        assert_eq!(ask("GET /files/old", b"").body, b"former");
+        eventually(|| {
+            (ask("PUT /files/new", &large).status == 200).then_some(()).ok_or("refused".to_owned())
+        });
+        assert!(ask("GET /files/new", b"").body == large);
+    });
+}
+
+/// A kill keeps the page cache, so only the system calls show what a power failure would leave.
+#[test]
+fn a_chunk_and_its_name_are_durable_before_the_manifest_is_written() {
+    isolated(|| {
+        let (mut cluster, bytes) = (start_alone(), content(99, 20_000));
+        cluster.hosts[0].trace("-o calls -y -s 2000 -e /sync$,/^rename,/write");
+        // `strace` takes a moment to attach.
+        thread::sleep(Duration::from_secs(2));
+        assert_eq!(client(0).ask("PUT /files/traced", &[], &bytes).unwrap().status, 200);
+        cluster.hosts[0].end_trace();
+        let (calls, name) = (fs::read_to_string("calls").unwrap(), chunk_name(&bytes));
+        let directory = format!("/objects/{}>", &name[..2]);
+        let steps = [
+            ["sync(", "/objects/new/"],
+            ["rename", &name],
+            ["sync(", &directory],
+            ["/data/", "traced"],
+            ["sync(", "/data/"],
+            ["write", "HTTP/1.1 200"],
+        ];
+        let has = |call: &str, step: &[&str; 2]| step.iter().all(|part| call.contains(part));
+        let mut rest = calls.lines();
+        for step in &steps {
+            assert!(rest.any(|call| has(call, step)), "{step:?} is missing or early in\n{calls}");
+        }
+    });
 }
