@@ -486,11 +486,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::causality::Tag;
 
     #[test]
     #[cfg(target_pointer_width = "64")]
     fn a_leaf_takes_little_room() {
+        use crate::causality::Tag;
+
         assert_eq!(size_of::<Blocks<(Tag, ())>>(), 16);
         assert_eq!(size_of::<Blocks<(Tag, i64)>>(), 16);
         assert_eq!(size_of::<Blocks<(Tag, (u64, i64))>>(), 24);

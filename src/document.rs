@@ -269,12 +269,12 @@ impl DotStore for Document {
 }
 
 #[cfg(test)]
+#[cfg(target_pointer_width = "64")]
 mod tests {
     use super::value::Value;
     use super::*;
 
     #[test]
-    #[cfg(target_pointer_width = "64")]
     fn values_and_stores_are_small() {
         let sizes = [size_of::<Value>(), size_of::<Store>(), size_of::<Document>(), size_of::<Unknown>()];
         assert_eq!(sizes, [16, 32, 16, 8]);

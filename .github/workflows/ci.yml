@@ -73,3 +73,11 @@ jobs:
       - run: cargo xtask worlds
       - run: cargo xtask unit
       - run: cargo xtask exponents
+
+  platforms:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/run platforms

@@ -116,7 +116,8 @@ mod tests {
             let (mut ours, mut theirs) = (Digest::new(), SipHasher24::new());
             parts.iter().for_each(|part| ours.write(part));
             theirs.write(&parts.into_iter().flatten().collect::<Vec<u8>>());
-            prop_assert_eq!(ours.finish(), theirs.finish128().as_u128());
+            // `as_u128` swaps the bytes on big-endian platforms.
+            prop_assert_eq!(ours.finish(), u128::from(theirs.finish128()));
         }
     }
 }

@@ -20,7 +20,7 @@ mod middle;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::AtomicU32;
 
 pub(super) use self::behaviour::Behaviour;
 pub(super) use self::middle::Middle;
@@ -137,7 +137,7 @@ pub(super) fn adversaries<W: Workload>(
     wall: u64,
 ) -> (Adversaries<W::Data>, Vec<DeltaOf<W::Data>>) {
     let mut random = Random::new(super::mix(seed ^ 0x0BAD));
-    let counter = Arc::new(AtomicU64::new(0));
+    let counter = Arc::new(AtomicU32::new(0));
     let mut written = Vec::new();
     let mut make = |workload: &mut W, random: &mut Random, writes: usize| {
         // Honest nodes take their ids from another seed, so no id is shared: an adversary writes no

@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::adversary::Adversaries;
 use super::journal::{Journal, Violation};
@@ -55,7 +55,7 @@ pub struct World<W: Workload> {
     nodes: Vec<Node<W::Data>>,
     journal: Journal<W::Data>,
     sessions: Vec<Version>,
-    ids: Arc<AtomicU64>,
+    ids: Arc<AtomicU32>,
     swarms: u64,
     /// Ids under which no node writes any more, and which the group has not removed.
     gone: Vec<ReplicaId>,
@@ -162,10 +162,10 @@ fn kept<T: Replicated>(node: &Node<T>) -> Version {
 }
 
 /// Returns a source of ids that is reproducible for a world.
-pub(super) fn ids(counter: &Arc<AtomicU64>, seed: u64) -> impl Fn() -> ReplicaId + Send + Sync + use<> {
+pub(super) fn ids(counter: &Arc<AtomicU32>, seed: u64) -> impl Fn() -> ReplicaId + Send + Sync + use<> {
     let counter = Arc::clone(counter);
     move || {
-        let n = counter.fetch_add(1, Ordering::Relaxed);
+        let n = u64::from(counter.fetch_add(1, Ordering::Relaxed));
         let mut random = Random::new(seed ^ n.rotate_left(32));
         ReplicaId::from_u128(u128::from(random.number()) << 64 | u128::from(random.number()))
     }
@@ -185,7 +185,7 @@ impl<W: Workload> World<W> {
             nodes: Vec::new(),
             journal: Journal::default(),
             sessions: vec![Version::new(); 8],
-            ids: Arc::new(AtomicU64::new(0)),
+            ids: Arc::new(AtomicU32::new(0)),
             swarms: 0,
             gone: Vec::new(),
             admissions: Vec::new(),

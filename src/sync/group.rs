@@ -343,7 +343,7 @@ mod tests {
     /// The admission, and what the newcomer wrote, in one delta.
     #[test]
     fn a_delta_may_bring_the_events_of_a_replica_that_it_admits() {
-        let ids = core::sync::atomic::AtomicU64::new(1);
+        let ids = core::sync::atomic::AtomicU32::new(1);
         let ids =
             move || ReplicaId::from_u128(ids.fetch_add(1, core::sync::atomic::Ordering::Relaxed).into());
         let mut founder = Team::with_ids(Causal::default(), ids).found_group();

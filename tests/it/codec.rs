@@ -246,7 +246,7 @@ fn a_digest_is_of_the_bytes() {
     fn same<T: Codec>(value: &T) {
         let mut hasher = siphasher::sip128::SipHasher24::new();
         std::hash::Hasher::write(&mut hasher, &value.encode());
-        assert_eq!(value.digest(), siphasher::sip128::Hasher128::finish128(&hasher).as_u128());
+        assert_eq!(value.digest(), u128::from(siphasher::sip128::Hasher128::finish128(&hasher)));
     }
     same(&7_u8);
     // These are longer than the buffer of a digest.

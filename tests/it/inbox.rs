@@ -263,7 +263,7 @@ fn one_sender_cannot_fill_the_inbox_for_all() {
 #[test]
 fn operations_are_counted_by_their_size() {
     let mut inbox = limited(|limits| {
-        limits.size = |op| usize::try_from(*op).unwrap();
+        limits.size = |op| usize::try_from(*op).unwrap_or(usize::MAX);
         limits.waiting_of_one = 10_000;
         limits.log = 10_000;
     });

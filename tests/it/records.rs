@@ -24,7 +24,7 @@ struct Disk<D: rejoin::replica::Replicated> {
 }
 
 fn ids(first: u128) -> impl Fn() -> ReplicaId + Send + Sync + 'static {
-    let next = std::sync::atomic::AtomicU64::new(0);
+    let next = std::sync::atomic::AtomicU32::new(0);
     move || ReplicaId::from_u128(first + u128::from(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))
 }
 

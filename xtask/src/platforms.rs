@@ -18,11 +18,17 @@ pub(crate) fn run(platforms: &[&str]) -> Result {
         let (target, linker) = (format!("{platform}-unknown-linux-gnu"), format!("{platform}-linux-gnu-gcc"));
         require(&[qemu, &linker])?;
         let variable = format!("CARGO_TARGET_{}", target.to_uppercase().replace('-', "_"));
-        cargo("test --all-features --lib --tests", &target, "std,test,panic_unwind")?
-            .env(format!("{variable}_LINKER"), linker)
-            .env(format!("{variable}_RUNNER"), format!("{qemu} -L /usr/{platform}-linux-gnu"))
-            .env("REJOIN_CASES", env::var_os("REJOIN_CASES").unwrap_or("8".into()))
-            .run()?;
+        cargo(
+            "test --package rejoin --all-features --lib --tests --no-fail-fast",
+            &target,
+            "std,test,panic_unwind",
+        )?
+        .env(format!("{variable}_LINKER"), linker)
+        .env(format!("{variable}_RUNNER"), format!("{qemu} -L /usr/{platform}-linux-gnu"))
+        .env("REJOIN_CASES", env::var_os("REJOIN_CASES").unwrap_or("32".into()))
+        // A program under qemu cannot start itself again.
+        .args(["--", "--skip", "a_killed_process"])
+        .run()?;
     }
     for target in ["thumbv7em-none-eabihf", "wasm32-unknown-unknown"] {
         let build = "build --package rejoin --lib --no-default-features --features op,persist";

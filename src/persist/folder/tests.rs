@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::ControlFlow;
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::{AtomicU32, Ordering};
 
 use super::damage::salvage;
 use super::disk::Disk;
@@ -16,7 +16,7 @@ use crate::{Counter, LwwMap, Replica, ReplicaId};
 type Books = LwwMap<u16, u32>;
 
 fn ids(seed: u64) -> impl Fn() -> ReplicaId + Send + Sync + 'static {
-    let next = AtomicU64::new(1);
+    let next = AtomicU32::new(1);
     move || ReplicaId::from_u128(u128::from(seed) << 64 | u128::from(next.fetch_add(1, Ordering::Relaxed)))
 }
 

@@ -1,5 +1,5 @@
 use alloc::vec::Vec;
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
 use crate::causality::Names;
@@ -9,8 +9,8 @@ use crate::{BoundedCounter, Causal, Crdt, Delta, OrSet, RenewalReason};
 type Set = Causal<OrSet<u64>>;
 
 /// Ids from `first` on.
-fn ids(first: u64) -> impl Fn() -> ReplicaId {
-    let next = AtomicU64::new(first);
+fn ids(first: u32) -> impl Fn() -> ReplicaId {
+    let next = AtomicU32::new(first);
     move || ReplicaId::from_u128(next.fetch_add(1, Ordering::Relaxed).into())
 }
 

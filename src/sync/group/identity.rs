@@ -199,7 +199,7 @@ impl<T: Data> Replica<T> {
 
 #[cfg(test)]
 mod tests {
-    use core::sync::atomic::{AtomicU64, Ordering};
+    use core::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
     use crate::sync::Group;
@@ -212,7 +212,7 @@ mod tests {
     }
 
     fn founder() -> Replica<Team> {
-        let next = AtomicU64::new(1);
+        let next = AtomicU32::new(1);
         let ids = move || id(next.fetch_add(1_000, Ordering::Relaxed).into());
         Replica::<Team>::with_ids(Causal::default(), ids).found_group()
     }

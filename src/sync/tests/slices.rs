@@ -118,9 +118,10 @@ impl World {
     fn open(&mut self, disk: SimulatedDisk) -> Node {
         let mut folder = Folder::open_simulated(&disk).unwrap();
         folder.set_min_log_bytes(1_000);
-        let seed = core::sync::atomic::AtomicU64::new(self.draw(usize::MAX) as u64);
+        let (seed, count) = (self.draw(usize::MAX) as u64, core::sync::atomic::AtomicU32::new(0));
         let ids = move || {
-            crate::ReplicaId::from_u128(mix(seed.fetch_add(1, core::sync::atomic::Ordering::Relaxed)).into())
+            let n = count.fetch_add(1, core::sync::atomic::Ordering::Relaxed);
+            crate::ReplicaId::from_u128(mix(seed.wrapping_add(n.into())).into())
         };
         let mut replica: Replica<Keys> = folder.recover_with_ids("keys", ids).unwrap();
         replica.use_slices(self.slice_bytes);

@@ -223,7 +223,9 @@ fn removals_are_read() {
 }
 
 /// A record takes memory for all of its fields, even if only one is used.
+/// With smaller pointers, more of these fit.
 #[test]
+#[cfg_attr(not(target_pointer_width = "64"), ignore = "the limits are those of 64 bits")]
 fn records_with_little_in_them() {
     fn write(tree: &mut Handle<'_, Tree>, levels: u8) {
         if levels == 0 { tree.flag.enable() } else { write(&mut tree.twigs.entry(1), levels - 1) }

@@ -138,7 +138,7 @@ fn a_member_learns_of_its_forgotten_writes_before_it_writes() {
     world.sell(member, 10);
     assert!(world.meet(founder, member, Meeting::PLAIN).is_empty());
     let identity = serde_json::from_str(&disk.0).unwrap();
-    let next = std::sync::atomic::AtomicU64::new(0xF00D);
+    let next = std::sync::atomic::AtomicU32::new(0xF00D);
     let ids = move || ReplicaId::from_u128(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed).into());
     let restored = Team::resume_with_ids(identity, disk.1, ids).enter_group();
     let old = restored.id();

@@ -16,7 +16,7 @@ record! {
 type Team = Replica<Group<Ledger>>;
 
 fn writer(id: u128) -> Replica<Group<Ledger>> {
-    let next = std::sync::atomic::AtomicU64::new(0);
+    let next = std::sync::atomic::AtomicU32::new(0);
     Replica::with_ids(Causal::default(), move || {
         ReplicaId::from_u128(id + 1_000 * u128::from(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))
     })

@@ -1,7 +1,7 @@
 //! Replicas of groups that exchange events as a test demands, and the state that their events must
 //! yield.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rejoin::kernel::Newtype;
 use rejoin::sync::{Config, Group, Link, LinkError, PeerName};
@@ -23,7 +23,7 @@ pub(crate) type Team = Replica<Group<Ledger>>;
 
 /// Returns a replica with the ids `id`, `id + 1000`, and so on.
 pub(crate) fn writer(id: u128) -> Replica<Group<Ledger>> {
-    let next = AtomicU64::new(0);
+    let next = AtomicU32::new(0);
     let ids = move || ReplicaId::from_u128(id + 1_000 * u128::from(next.fetch_add(1, Ordering::Relaxed)));
     Replica::with_ids(Causal::default(), ids)
 }

@@ -6,7 +6,7 @@ use rejoin::{Causal, Counter, Replica, ReplicaId};
 use super::net::Pair;
 
 fn replica(id: u128) -> Replica<Counter> {
-    let next = std::sync::atomic::AtomicU64::new(0);
+    let next = std::sync::atomic::AtomicU32::new(0);
     let ids = move || {
         let n = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         ReplicaId::from_u128(id + u128::from(n) * 1_000)
@@ -20,7 +20,7 @@ fn replica(id: u128) -> Replica<Counter> {
 fn copy(of: &Replica<Counter>) -> Replica<Counter> {
     let (identity, state) = (of.identity(), of.state());
     let bytes = serde_json::to_string(identity).unwrap();
-    let next = std::sync::atomic::AtomicU64::new(1);
+    let next = std::sync::atomic::AtomicU32::new(1);
     let ids = move || {
         ReplicaId::from_u128(0xC0_FFEE + u128::from(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))
     };

@@ -1,7 +1,7 @@
 //! Two versions of one record, and nodes that run either.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rejoin::kernel::{Events, Handle};
 use rejoin::replica::{LogBounds, Replicated};
@@ -206,9 +206,10 @@ pub(super) fn start<D: Code>(
     config: &Config,
     log: LogBounds,
 ) -> Box<dyn Node> {
-    let count = Arc::new(AtomicU64::new(seed));
+    let count = Arc::new(AtomicU32::new(0));
     let ids = move || {
-        ReplicaId::from_u128(u128::from(Random::new(count.fetch_add(1, Ordering::Relaxed)).number()) + 1)
+        let seed = seed.wrapping_add(count.fetch_add(1, Ordering::Relaxed).into());
+        ReplicaId::from_u128(u128::from(Random::new(seed).number()) + 1)
     };
     let replica = if identity.is_empty() {
         Replica::with_ids(D::State::default(), ids)

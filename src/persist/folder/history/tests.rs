@@ -167,7 +167,7 @@ impl World {
         self.folder = open(&self.disk);
         self.folder.least = self.least;
         self.ids += 1_000;
-        let ids = core::sync::atomic::AtomicU64::new(u64::try_from(self.ids).unwrap());
+        let ids = core::sync::atomic::AtomicU32::new(u32::try_from(self.ids).unwrap());
         let next =
             move || ReplicaId::from_u128(ids.fetch_add(1, core::sync::atomic::Ordering::Relaxed).into());
         self.board = self.folder.recover_with_ids("board", next).unwrap();
