@@ -372,7 +372,7 @@ fn a_chunk_beyond_the_declared_length_is_not_buffered() {
     let place = Data::new("objects-long-chunk");
     let host = alone(&place);
     let head = host.s3().sign("PUT /shop/a", &aws_chunked("1"), 2 * MIB);
-    let answer = host.s3().send(&head, &[&b"100000\r\n"[..], &vec![0; 900_000]].concat()).unwrap();
+    let answer = host.s3().send(&head, &[&b"100000\r\n"[..], &vec![0; 65_600]].concat()).unwrap();
     assert_eq!(answer.elements("Code"), ["EntityTooLarge"]);
 }
 

@@ -187,15 +187,8 @@ impl Frames {
     }
 
     async fn next_frame(&mut self) -> S3Result<Option<Bytes>> {
-        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT);
-        let next = timeout_at(deadline, self.inner.next()).await;
-        let Some(bytes) = next.map_err(|_| s3_error!(RequestTimeout, "the body arrives too slowly"))? else {
-            return Ok(None);
-        };
-        let bytes =
-            bytes.map_err(|_| s3_error!(IncompleteBody, "the connection has failed within the body"))?;
-        // Each frame takes memory of its own.
-        let buffered = self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed);
+        // The checks precede the wait, which a stalled client would spend with its last frame.
+        let buffered = self.intake.buffered.load(Relaxed);
         if buffered > self.max_buffered {
             return Err(s3_error!(
                 EntityTooLarge,
@@ -209,6 +202,15 @@ impl Frames {
             // The client is not to blame for that wait.
             self.deadline = None;
         }
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT);
+        let next = timeout_at(deadline, self.inner.next()).await;
+        let Some(bytes) = next.map_err(|_| s3_error!(RequestTimeout, "the body arrives too slowly"))? else {
+            return Ok(None);
+        };
+        let bytes =
+            bytes.map_err(|_| s3_error!(IncompleteBody, "the connection has failed within the body"))?;
+        // Each frame takes memory of its own.
+        self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed);
         self.progress += bytes.len();
         if self.progress >= MIN_PROGRESS_BYTES {
             (self.deadline, self.progress) = (None, 0);
