@@ -42,8 +42,9 @@ pub struct Base {
 /// A part of a state.
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
-    /// An encoded state with the facts. It is empty if there are none, except in the first slice.
-    pub(crate) facts: Vec<u8>,
+    /// An encoded state with the facts. It is empty if there are none, except in the first slice. A
+    /// sender keeps it until it is acknowledged, and shares it with its link.
+    pub(crate) facts: Arc<Vec<u8>>,
     /// The end of its range, which begins where the last one has ended. A slice without a range has
     /// facts that the sender has killed ahead of its cursor.
     pub(crate) end: Option<Path>,
@@ -57,15 +58,20 @@ impl Slice {
     }
 
     pub(crate) fn write(&self, out: &mut Output<'_>) {
+        self.write_head(out);
+        out.put(&self.facts);
+    }
+
+    /// Writes everything that precedes the facts.
+    pub(crate) fn write_head(&self, out: &mut Output<'_>) {
         self.end.write(out);
         self.omitted.write(out);
         out.count(self.facts.len());
-        out.put(&self.facts);
     }
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (end, omitted, len) = (Option::read(input)?, Option::read(input)?, input.number()?);
-        Ok(Slice { facts: input.bytes(len)?, end, omitted })
+        Ok(Slice { facts: Arc::new(input.bytes(len)?), end, omitted })
     }
 
     /// Decodes a slice of a [`Snapshot`](crate::sync::Snapshot).

@@ -9,6 +9,7 @@
 //! Each fact of the version is sent once, so no writer can outrun the cursor. The replica must not
 //! settle or join meanwhile, because that changes facts without a delta.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Base, Omitted, Slice, add, remove};
@@ -71,7 +72,7 @@ impl<S: Columns> Capture<S> {
     /// Returns the next slice, and the dots of the live facts that it omits.
     pub(crate) fn next_slice(&mut self, state: &Causal<S>, budget: usize) -> (Slice, Vec<Dot>) {
         let Some(from) = self.cursor.replace(Path::new()) else {
-            return (Slice { facts: self.context.encode(), ..Slice::default() }, Vec::new());
+            return (Slice { facts: Arc::new(self.context.encode()), ..Slice::default() }, Vec::new());
         };
         let (names, mut all) = (state.names(), |_, _| true);
         let mut walk = Copying::new(names, budget, &mut all);
@@ -119,7 +120,7 @@ impl<S: Columns> Capture<S> {
         self.backlog = if self.saved.is_empty() { 0 } else { self.backlog.saturating_sub(cost) };
     }
 
-    fn encode(&self, facts: S) -> Vec<u8> {
-        if facts.is_empty() { Vec::new() } else { self.context.with_store(facts).encode() }
+    fn encode(&self, facts: S) -> Arc<Vec<u8>> {
+        Arc::new(if facts.is_empty() { Vec::new() } else { self.context.with_store(facts).encode() })
     }
 }

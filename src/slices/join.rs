@@ -139,8 +139,11 @@ impl<S: Columns> Staged<S> {
                 let budget = slice.facts.len() / MIN_DECODED_RATIO;
                 let few = decoded
                     .filter(|facts| end_within(&**facts, facts.names(), Range::ALL, budget).is_empty());
-                let (encoded, decoded_bytes) =
-                    if few.is_some() { (Vec::new(), slice.facts.len()) } else { (slice.facts, 0) };
+                let (encoded, decoded_bytes) = if few.is_some() {
+                    (Vec::new(), slice.facts.len())
+                } else {
+                    (Arc::unwrap_or_clone(slice.facts), 0)
+                };
                 let decoded = few.map(Causal::into_store).unwrap_or_default();
                 let part =
                     Part { from, to, encoded, decoded, decoded_bytes, omitted: slice.omitted, is_equal };

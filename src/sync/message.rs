@@ -9,6 +9,7 @@
 //!                                            event A7       A8            A9
 //! ```
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::link::Report;
@@ -118,8 +119,9 @@ impl<T: Replicated> Message<T> {
             }
             Message::Outdated => out.put(&[OUTDATED]),
             Message::Transfer(message) => {
-                out.put(&[TRANSFER]);
-                message.write(out);
+                if let Some(facts) = put_transfer_head(message, out) {
+                    out.put(facts);
+                }
             }
             Message::Present(notices) => {
                 let notices = Notice::write_all(notices);
@@ -204,6 +206,15 @@ impl<T: Replicated> Message<T> {
             _ => return Err(input.error(DecodeErrorKind::Value("a message"))),
         })
     }
+}
+
+/// Writes a message of a transfer, and returns the facts that must follow it.
+pub(super) fn put_transfer_head<'a>(
+    message: &'a transfers::Message,
+    out: &mut Output<'_>,
+) -> Option<&'a Arc<Vec<u8>>> {
+    out.put(&[TRANSFER]);
+    message.write_head(out)
 }
 
 pub(super) fn put_beyond(out: &mut Vec<u8>) {

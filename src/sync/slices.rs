@@ -1,6 +1,7 @@
 //! The methods of a replica whose state is sent, stored, joined and settled in [slices](crate::slices).
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
 
@@ -37,7 +38,7 @@ pub struct Snapshot {
     claim: Claim,
     is_done: bool,
     /// The state without its facts, until the first slice is read.
-    context: Vec<u8>,
+    context: Arc<Vec<u8>>,
 }
 
 impl Snapshot {

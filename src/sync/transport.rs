@@ -20,6 +20,7 @@ mod outgoing;
 mod poll;
 mod window;
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use self::frame::{Call, Data};
@@ -168,6 +169,12 @@ impl Stream {
     /// Adds a message about this many changes of the replica. It waits until these are stored.
     pub(crate) fn send(&mut self, message: Bytes, changes: u64) {
         self.outgoing.push(message, changes);
+    }
+
+    /// Adds a message that waits for nothing, without copying its long end.
+    pub(super) fn send_with_tail(&mut self, head: Vec<u8>, tail: &Arc<Vec<u8>>) {
+        self.outgoing.push_head(head);
+        self.outgoing.push(Bytes::Shared(Arc::clone(tail)), 0);
     }
 
     /// Sets the number of durable changes.

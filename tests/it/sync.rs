@@ -22,6 +22,7 @@ mod paths;
 mod permissions;
 mod random_groups;
 mod sequences;
+mod slices;
 mod swarm;
 mod time;
 mod union;

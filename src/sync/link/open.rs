@@ -19,6 +19,7 @@ use crate::sync::message::Message;
 use crate::sync::peer::{Content, Delivery, Verdict};
 use crate::sync::reconcile::Message as Part;
 use crate::sync::shared::batch::Batch;
+use crate::sync::shared::transfers;
 use crate::sync::transport::Stream;
 use crate::sync::{Config, LinkError, first_of};
 
@@ -356,12 +357,12 @@ impl<T: Replicated> Open<T> {
         &mut self,
         replica: &mut Replica<T>,
         link_state: &mut LinkState,
-    ) -> Option<Message<T>> {
+    ) -> Option<transfers::Message> {
         let (message, outcome) = self.transfer.poll(replica, link_state)?;
         if outcome == Outcome::Served {
             self.push.forget_beyond();
         }
-        Some(Message::Transfer(message))
+        Some(message)
     }
 
     /// Returns the whole state, if the peer has asked for it.

@@ -7,7 +7,7 @@ use super::{Link, Phase};
 use crate::codec::Output;
 use crate::replica::{Replica, Replicated};
 use crate::sync::first_of;
-use crate::sync::message::Message;
+use crate::sync::message::{Message, put_transfer_head};
 use crate::sync::transport::Bytes;
 
 /// The messages that may be due.
@@ -156,11 +156,17 @@ impl<T: Replicated> Link<T> {
             && let Some(message) = open.next_slice(replica, &mut self.state)
         {
             let mut out = Output::within(Vec::new(), replica.name_table());
-            message.write(&mut out);
+            let facts = put_transfer_head(&message, &mut out);
             self.names.uses(&out.used());
-            let mut bytes = out.finish();
-            self.names.put_ahead(replica.name_table(), &mut bytes);
-            self.stream.send(Bytes::Own(bytes), 0);
+            let mut head = out.finish();
+            self.names.put_ahead(replica.name_table(), &mut head);
+            match facts {
+                Some(facts) if facts.len() > self.state.config.max_frame => {
+                    self.stream.send_with_tail(head, facts)
+                }
+                Some(facts) => self.stream.send(Bytes::Own([&head[..], facts].concat()), 0),
+                None => self.stream.send(Bytes::Own(head), 0),
+            }
         }
         self.stream.poll_begun(now, &self.state.config)
     }

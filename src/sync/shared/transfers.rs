@@ -14,7 +14,7 @@
 //! the slices.
 
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::sync::Weak;
+use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 
 use super::id_quota::PeerName;
@@ -54,7 +54,8 @@ pub(crate) enum Body {
 }
 
 impl Message {
-    pub(crate) fn write(&self, out: &mut Output<'_>) {
+    /// Writes the message, except for the facts of a slice. It returns these, and they must follow.
+    pub(crate) fn write_head(&self, out: &mut Output<'_>) -> Option<&Arc<Vec<u8>>> {
         out.put(&self.id.to_le_bytes());
         match &self.body {
             Body::Pull(number, Base { version, horizon }) => {
@@ -64,7 +65,8 @@ impl Message {
             }
             Body::Slice(slice, digest, keys) => {
                 (1_u8, *digest, *keys).write(out);
-                slice.write(out);
+                slice.write_head(out);
+                return Some(&slice.facts);
             }
             Body::Ask(number) => (2_u8, *number).write(out),
             Body::Dots(number, dots) => {
@@ -76,6 +78,7 @@ impl Message {
             Body::Done => (6_u8, 0_u64).write(out),
             Body::Unable => (7_u8, 0_u64).write(out),
         }
+        None
     }
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::{Deref, Range};
 
-/// The bytes of a message: its own, or those of a state that several links send.
+/// The bytes of a message: its own, or shared ones, such as a state that several links send.
 #[derive(Clone, Debug)]
 pub(crate) enum Bytes {
     Own(Vec<u8>),
@@ -58,6 +58,8 @@ struct Message {
     bytes: Bytes,
     /// The number of the replica's changes that it is about. It waits until these are stored.
     changes: u64,
+    /// True if the next entry has the rest of this message.
+    is_head: bool,
 }
 
 #[derive(Debug, Default)]
@@ -88,7 +90,12 @@ impl Outgoing {
 
     pub(super) fn push(&mut self, bytes: Bytes, changes: u64) {
         debug_assert!(!bytes.is_empty(), "a message says something");
-        self.messages.push_back(Message { bytes, changes });
+        self.messages.push_back(Message { bytes, changes, is_head: false });
+    }
+
+    /// Adds the beginning of the message that is pushed next.
+    pub(super) fn push_head(&mut self, head: Vec<u8>) {
+        self.messages.push_back(Message { bytes: Bytes::Own(head), changes: 0, is_head: true });
     }
 
     pub(super) fn set_limit(&mut self, changes: u64) {
@@ -96,13 +103,13 @@ impl Outgoing {
     }
 
     /// Returns the next message, if it need not wait.
-    fn next(&self) -> Option<&Bytes> {
-        self.messages.front().filter(|message| message.changes <= self.limit).map(|message| &message.bytes)
+    fn next(&self) -> Option<&Message> {
+        self.messages.front().filter(|message| message.changes <= self.limit)
     }
 
     /// Returns the length of the next fragment.
     pub(super) fn next_len(&self, max_bytes: usize) -> Option<usize> {
-        self.next().map(|message| (message.len() - self.taken).min(max_bytes))
+        self.next().map(|message| (message.bytes.len() - self.taken).min(max_bytes))
     }
 
     /// Passes on the next fragment's message, its range there, and whether it is the last; then
@@ -112,12 +119,12 @@ impl Outgoing {
         max_bytes: usize,
         show: impl FnOnce(&Bytes, Range<usize>, bool) -> R,
     ) -> Option<R> {
-        let message = self.next()?;
-        let end = message.len().min(self.taken + max_bytes);
-        let is_last = end == message.len();
-        let shown = show(message, self.taken..end, is_last);
+        let Message { bytes, is_head, .. } = self.next()?;
+        let end = bytes.len().min(self.taken + max_bytes);
+        let is_taken = end == bytes.len();
+        let shown = show(bytes, self.taken..end, is_taken && !is_head);
         self.taken = end;
-        if is_last {
+        if is_taken {
             self.messages.pop_front();
             self.taken = 0;
         }
