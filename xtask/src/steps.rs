@@ -92,7 +92,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "differential [N [SEED]]", "1 min", frameworks::differential, "2,000 or N random histories get the replies of redis-server"),
     step(Manual, "planted [NAME]...", "30 min", planted::run, "breaks each rule for shards in JetStream; a test must fail"),
     step(Manual, "soak [MINUTES]", "1 h", soak::run, "three nodes under load; memory and disk must not grow"),
-    step(Manual, "platforms [NAME]...", "10 min", platforms::run, "tests under qemu: powerpc (the default), s390x"),
+    step(Manual, "platforms [NAME]...", "30 min", platforms::run, "tests under qemu: powerpc (the default), s390x"),
     step(Manual, "fuzz SECONDS [TARGET]", "", fuzz::run, "each of ten fuzz targets, or one, for this long"),
     step(Manual, "instructions [update]", "2 min", benches::instructions, "the instructions of operations, against a baseline"),
     step(Manual, "bench NAME", "", benches::run, "benchmarks; without a name, lists them with their times"),
