@@ -174,7 +174,7 @@ impl Stream {
     /// Adds a message that waits for nothing, without copying its long end.
     pub(super) fn send_with_tail(&mut self, head: Vec<u8>, tail: &Arc<Vec<u8>>) {
         self.outgoing.push_head(head);
-        self.outgoing.push(Bytes::Shared(Arc::clone(tail)), 0);
+        self.outgoing.push(Bytes::Slice(Arc::clone(tail)), 0);
     }
 
     /// Sets the number of durable changes.

@@ -5,11 +5,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::{Deref, Range};
 
-/// The bytes of a message: its own, or shared ones, such as a state that several links send.
+/// The bytes of a message: its own, or those of a state that several links send.
 #[derive(Clone, Debug)]
 pub(crate) enum Bytes {
     Own(Vec<u8>),
     Shared(Arc<Vec<u8>>),
+    /// The facts of a slice, which its transfer keeps as well. They count as the link's own.
+    Slice(Arc<Vec<u8>>),
 }
 
 impl Deref for Bytes {
@@ -18,7 +20,7 @@ impl Deref for Bytes {
     fn deref(&self) -> &[u8] {
         match self {
             Bytes::Own(bytes) => bytes,
-            Bytes::Shared(bytes) => bytes,
+            Bytes::Shared(bytes) | Bytes::Slice(bytes) => bytes,
         }
     }
 }
@@ -27,7 +29,7 @@ impl Bytes {
     /// Returns a part of the message, which is kept for retransmission.
     pub(super) fn part(&self, range: Range<usize>) -> Fragment {
         match self {
-            Bytes::Own(bytes) => Fragment::Own(bytes[range].to_vec()),
+            Bytes::Own(_) | Bytes::Slice(_) => Fragment::Own(self[range].to_vec()),
             // A state may be large, and is kept for as long as the slowest peer takes. So no link
             // copies its parts.
             Bytes::Shared(bytes) => Fragment::Shared(Arc::clone(bytes), range),
@@ -79,7 +81,7 @@ impl Outgoing {
     /// Returns the number of bytes that are not shared.
     pub(super) fn held(&self) -> usize {
         // A shared state is counted once for all links, by the replica.
-        let own = |bytes: &Bytes| if matches!(bytes, Bytes::Own(_)) { bytes.len() } else { 0 };
+        let own = |bytes: &Bytes| if matches!(bytes, Bytes::Shared(_)) { 0 } else { bytes.len() };
         self.messages.iter().map(|message| own(&message.bytes)).sum()
     }
 
