@@ -45,7 +45,7 @@ fn a_demo_that_is_told_to_stop_leaves_nothing_behind() {
         all.any(|entry| entry.file_name().to_string_lossy().starts_with(&name))
     };
     assert!(data());
-    assert!(Command::new("kill").arg(process.id().to_string()).status().unwrap().success());
+    assert!(Command::new("sh").args(["-c", &format!("kill {}", process.id())]).status().unwrap().success());
     let status = process.wait().unwrap();
     assert!(status.success() && !data());
 }

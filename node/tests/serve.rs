@@ -105,7 +105,7 @@ fn a_node_that_is_told_to_stop_ends_and_closes_its_folder() {
     let (data, [port, redis]) = (Data::new("stopped"), free_ports());
     let (mut node, mut client) = with_redis(&data, port, redis, &[]);
     assert_eq!(client.ask("SET name Alice"), "+OK");
-    assert!(Command::new("kill").arg(node.process.id().to_string()).status().unwrap().success());
+    node.signal("-TERM");
     assert_eq!(node.process.wait().unwrap().code(), Some(0));
     let (_node, mut client) = with_redis(&data, port, redis, &[]);
     assert_eq!(client.ask("GET name"), "Alice");

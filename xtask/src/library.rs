@@ -3,10 +3,12 @@
 //! Cargo resolves features for the packages that a command selects. A step that reuses the build of
 //! [`test`] therefore passes `--all-features`, and selects no package.
 
-use std::fs;
+use std::{env, fs};
 
 use crate::Result;
-use crate::shell::{Run, command, entries, has_extension, is_update, program, python, require, root, target};
+use crate::shell::{
+    Run, command, empty_directory, entries, has_extension, is_update, program, python, require, root, target,
+};
 
 const WASM: &str = "wasm32-unknown-unknown";
 
@@ -17,8 +19,16 @@ pub(crate) fn format(_: &[&str]) -> Result {
         .try_for_each(|package| command("cargo fmt --check").current_dir(root().join(package)).run())
 }
 
+/// Runs README's test command. It must pass without the programs that other steps need, so these fail here.
 pub(crate) fn test(_: &[&str]) -> Result {
-    command("cargo test --all-features --no-fail-fast").run()
+    let stubs = empty_directory("stubs")?;
+    for name in
+        "chromium curl ip kill nats-server node python3 rclone redis-cli redis-server strace".split(' ')
+    {
+        fs::copy("/usr/bin/false", stubs.join(name))?;
+    }
+    let path = format!("{}:{}", stubs.display(), env::var("PATH")?);
+    command("cargo test --all-features --no-fail-fast").env("PATH", path).run()
 }
 
 pub(crate) fn unit(_: &[&str]) -> Result {

@@ -146,9 +146,10 @@ fn serve(rejoin: &Path, port: u16) -> Result<Server> {
     Err(format!("the node has not started:\n{}", read(log)?).into())
 }
 
-/// Runs the tests of docs/chaos.md, or those with one of the names.
+/// Runs the tests of docs/chaos.md and those of documents in JetStream, or the ones with one of the names.
 pub(crate) fn cluster(names: &[&str]) -> Result {
-    cluster_tests("quick")?.args(names).run()
+    cluster_tests("quick")?.args(names).run()?;
+    command("cargo test --quiet --all-features --test documents -- --ignored").args(names).run()
 }
 
 pub(crate) fn chaos(_: &[&str]) -> Result {

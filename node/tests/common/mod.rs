@@ -129,9 +129,9 @@ impl Node {
     }
 
     pub fn signal(&self, name: &str) {
-        assert!(
-            Command::new("kill").args([name, &self.process.id().to_string()]).status().unwrap().success()
-        );
+        // Small images have only the shell's `kill`.
+        let kill = format!("kill {name} {}", self.process.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
     pub fn kill(mut self) {

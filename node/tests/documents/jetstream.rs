@@ -1,4 +1,4 @@
-//! Documents in a real server of NATS, on nodes without links.
+//! Documents in a real server of NATS, on nodes without links. `cargo xtask cluster` runs these tests.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -23,9 +23,7 @@ struct Nats {
 
 impl Nats {
     fn start(place: &Place, port: u16) -> Self {
-        // Debian installs it outside of a user's search path.
-        let program = ["/usr/sbin/nats-server"].into_iter().find(|path| fs::exists(path).unwrap());
-        let mut command = Command::new(program.unwrap_or("nats-server"));
+        let mut command = Command::new("nats-server");
         command.args(place.words(&format!("-js -a 127.0.0.1 -p {port} -sd @nats"))).stderr(Stdio::null());
         Nats { port, process: command.spawn().expect("nats-server is installed") }
     }
@@ -81,6 +79,7 @@ fn noise(len: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats-server"]
 async fn edits_and_presence_pass_through_the_stream_and_an_empty_node_serves_everything() {
     let (place, [n, p, q, r, restored]) = (Place::new("nats-live"), free_ports());
     let (_nats, one, two) = (Nats::start(&place, n), node(&place, p, n, ""), node(&place, q, n, ""));
@@ -112,6 +111,7 @@ async fn edits_and_presence_pass_through_the_stream_and_an_empty_node_serves_eve
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats-server"]
 async fn nodes_go_on_without_nats_and_repair_what_it_loses() {
     let (place, [n, p, q, r]) = (Place::new("nats-away"), free_ports());
     let (nats, one) = (Nats::start(&place, n), node(&place, p, n, ""));
@@ -141,6 +141,7 @@ async fn nodes_go_on_without_nats_and_repair_what_it_loses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats-server"]
 async fn a_deleted_document_leaves_the_stream_and_does_not_return() {
     let (place, [n, p, q, r]) = (Place::new("nats-deleted"), free_ports());
     let (nats, one) = (Nats::start(&place, n), node(&place, p, n, ""));
@@ -168,6 +169,7 @@ async fn a_deleted_document_leaves_the_stream_and_does_not_return() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats-server"]
 async fn a_deleted_document_does_not_return_while_it_is_edited() {
     let (place, [n, p, q]) = (Place::new("nats-edited"), free_ports());
     let (nats, one) = (Nats::start(&place, n), node(&place, p, n, ""));
@@ -187,6 +189,7 @@ async fn a_deleted_document_does_not_return_while_it_is_edited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats-server"]
 async fn an_idle_document_is_one_message_and_leaves_memory() {
     let (place, [n, p, q]) = (Place::new("nats-idle"), free_ports());
     let (nats, args) = (Nats::start(&place, n), "--nats-audit 1 --hub-linger 0");
@@ -236,6 +239,7 @@ fn lose_acknowledgements(listener: &TcpListener, server: u16) -> io::Result<()> 
 }
 
 #[test]
+#[ignore = "needs nats-server"]
 fn a_connection_without_acknowledgements_is_replaced() {
     let (place, [n, proxy, p, q]) = (Place::new("nats-unacknowledged"), free_ports());
     let (_nats, listener) =
