@@ -187,15 +187,8 @@ impl Frames {
     }
 
     async fn next_frame(&mut self) -> S3Result<Option<Bytes>> {
-        // The checks precede the wait, which a stalled client would spend with its last frame.
-        let buffered = self.intake.buffered.load(Relaxed);
-        if buffered > self.max_buffered {
-            return Err(s3_error!(
-                EntityTooLarge,
-                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB, and the length of its request"
-            ));
-        }
-        if buffered > USUAL_BUFFERED_BYTES + USUAL_BUFFERED_BYTES / 8
+        // The lease precedes the wait, which a stalled client would spend with its last frame.
+        if self.intake.buffered.load(Relaxed) > USUAL_BUFFERED_BYTES + USUAL_BUFFERED_BYTES / 8
             && let (Some(budget), None) = (self.intake.large_buffers.get(), &self.lease)
         {
             self.lease = budget.lease(self.max_buffered.min(MAX_BUFFERED_BYTES)).await?;
@@ -210,7 +203,14 @@ impl Frames {
         let bytes =
             bytes.map_err(|_| s3_error!(IncompleteBody, "the connection has failed within the body"))?;
         // Each frame takes memory of its own.
-        self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed);
+        let cost = bytes.len() + 64;
+        let buffered = self.intake.buffered.fetch_add(cost, Relaxed) + cost;
+        if buffered > self.max_buffered {
+            return Err(s3_error!(
+                EntityTooLarge,
+                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB, and the length of its request"
+            ));
+        }
         self.progress += bytes.len();
         if self.progress >= MIN_PROGRESS_BYTES {
             (self.deadline, self.progress) = (None, 0);
@@ -267,6 +267,21 @@ fn resolve_references(xml: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `s3s` would pass the first chunk on, and keep the rest of the frame while it waits for more.
+    #[tokio::test]
+    async fn a_frame_beyond_the_declared_length_is_refused_at_once() {
+        let headers = [
+            ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
+            ("x-amz-decoded-content-length", "1"),
+        ];
+        let headers = headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let (intake, frame) =
+            (Arc::new(Intake::default()), [&b"1\r\nX\r\n100000\r\n"[..], &vec![0; 400_000]].concat());
+        let mut body = intake.clone().limit(&HeaderMap::from_iter(headers), frame.into());
+        assert!(body.next().await.unwrap().is_err());
+        assert_eq!(intake.take_refusal().unwrap().code().as_str(), "EntityTooLarge");
+    }
 
     #[test]
     fn guests_leave_half_of_the_connections() {
