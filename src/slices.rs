@@ -43,7 +43,7 @@ pub struct Base {
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
     /// An encoded state with the facts. It is empty if there are none, except in the first slice. A
-    /// sender keeps it until it is acknowledged, and shares it with its link.
+    /// sender shares it with its link, and a receiver with its next record.
     pub(crate) facts: Arc<Vec<u8>>,
     /// The end of its range, which begins where the last one has ended. A slice without a range has
     /// facts that the sender has killed ahead of its cursor.

@@ -138,10 +138,13 @@ impl<D: Replicated> Replica<D> {
             bytes.push(match completion.kind {
                 Unlogged::Rest => COMPLETION,
                 Unlogged::Base => BASE,
-                Unlogged::Slice => SLICE,
+                Unlogged::Slice(_) => SLICE,
                 Unlogged::Join => JOIN,
             });
             append(&mut bytes, &completion.bytes);
+            if let Unlogged::Slice(facts) = &completion.kind {
+                append(&mut bytes, facts);
+            }
             // The reader does not continue from the events before a completion either.
             series.last = None;
             from = completion.deltas;

@@ -68,13 +68,15 @@ impl Series {
 }
 
 /// The kind of a change that is not in the log, and that a record can have without the whole state.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum Unlogged {
     /// The result of a reconciliation.
     Rest,
-    /// The version for which a peer was asked for slices, one of those, and their join.
+    /// The version for which a peer was asked for slices.
     Base,
-    Slice,
+    /// One of those, with its facts. They follow the other bytes, and are shared with the staged slice.
+    Slice(Arc<Vec<u8>>),
+    /// Their join.
     Join,
 }
 

@@ -45,7 +45,7 @@ struct Part<S> {
     from: Path,
     to: Path,
     /// Its facts, in one of the two forms.
-    encoded: Vec<u8>,
+    encoded: Arc<Vec<u8>>,
     decoded: S,
     /// The length of the slices that the decoded facts have come from.
     decoded_bytes: usize,
@@ -139,11 +139,8 @@ impl<S: Columns> Staged<S> {
                 let budget = slice.facts.len() / MIN_DECODED_RATIO;
                 let few = decoded
                     .filter(|facts| end_within(&**facts, facts.names(), Range::ALL, budget).is_empty());
-                let (encoded, decoded_bytes) = if few.is_some() {
-                    (Vec::new(), slice.facts.len())
-                } else {
-                    (Arc::unwrap_or_clone(slice.facts), 0)
-                };
+                let (encoded, decoded_bytes) =
+                    if few.is_some() { (Arc::default(), slice.facts.len()) } else { (slice.facts, 0) };
                 let decoded = few.map(Causal::into_store).unwrap_or_default();
                 let part =
                     Part { from, to, encoded, decoded, decoded_bytes, omitted: slice.omitted, is_equal };

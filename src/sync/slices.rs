@@ -381,9 +381,9 @@ where
             self.record_step(Unlogged::Base, |out| parts.iter().for_each(|part| part.write(out)));
         }
         // A recovery reads the slices only if they are joined, so a malformed one does no harm.
-        self.record_step(Unlogged::Slice, |out| {
+        self.record_step(Unlogged::Slice(Arc::clone(&slice.facts)), |out| {
             out.number(number);
-            slice.write(out);
+            slice.write_head(out);
         });
         let staged = concrete::<K, S>(&mut self.slicer).and_then(|slices| slices.staged.as_mut());
         staged.map_or(Ok(()), |(_, staged)| staged.add(slice, is_equal))

@@ -4,7 +4,7 @@ use rejoin::sync::{Config, Link, PeerName, Transport};
 use rejoin::{LwwRegister, Replica};
 
 #[test]
-fn a_link_does_not_copy_a_slice_before_it_sends_it() {
+fn a_slice_is_not_copied_to_be_sent_or_staged() {
     const LEN: usize = 4 << 20;
 
     for transport in [Transport::Ordered, Transport::Datagrams] {
@@ -16,8 +16,10 @@ fn a_link_does_not_copy_a_slice_before_it_sends_it() {
             .map(|peer| Link::new(peer, config.clone()).authenticated_as(PeerName::from_u128(peer.into())));
         old.use_slices(64 << 10);
         new.use_slices(64 << 10);
-        let (mut peak, mut has_slices) = (0, false);
+        let (mut peak, mut staging, mut has_slices) = (0, 0, false);
         for now in (0..10_000).step_by(10) {
+            // A replica that is stored keeps the slices for its records.
+            new.stored(new.mark());
             let mut frames = Vec::new();
             let memory =
                 measure(|| frames.extend(std::iter::from_fn(|| to_new.poll_frame(&mut old, now)).take(4)));
@@ -27,10 +29,12 @@ fn a_link_does_not_copy_a_slice_before_it_sends_it() {
                 to_new.handle_frame(&mut old, now, &frame).unwrap();
             }
             old.work(now);
-            new.work(now);
+            staging = staging.max(measure(|| new.work(now)).bytes_max);
             has_slices |= old.transfers().next().is_some();
         }
         assert!(has_slices && new.get(&1).and_then(LwwRegister::get).map(String::len) == Some(LEN));
         assert!(peak < LEN as u64 / 4, "{transport:?}: {peak}");
+        // The value itself is decoded.
+        assert!(staging < LEN as u64 * 5 / 4, "{transport:?}: {staging}");
     }
 }
