@@ -115,7 +115,7 @@ pub(crate) struct Inner {
     pieces: Arc<Semaphore>,
     /// The threads that may write files.
     stores: Semaphore,
-    /// Each running backup has a clone.
+    /// Each backup has a clone until it has listed its chunks.
     backups: Arc<()>,
     /// The number of the last [catch-up](Objects::has_caught_up) whose chunks were fetched.
     caught_up: Arc<Mutex<Option<u64>>>,

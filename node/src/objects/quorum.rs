@@ -7,6 +7,7 @@
 //! The chunks come first. The manifest makes all nodes delete the version that it replaces, so the writer must
 //! not be the only node with the new one by then.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -29,7 +30,8 @@ const LINGER: Duration = Duration::from_secs(1);
 pub(crate) struct Staged {
     objects: Objects,
     put: Put,
-    members: Vec<String>,
+    /// The addresses of the other members. A node that has moved to that of a lost one counts once.
+    peers: BTreeSet<String>,
     needed: usize,
     /// The encoded version with the manifest, once that is written.
     version: watch::Sender<Option<Vec<u8>>>,
@@ -46,17 +48,15 @@ impl Objects {
         if level == Consistency::One || hold.ids().is_empty() {
             return Ok(None);
         }
-        let look = |db: &mut Db| {
-            (db.cluster.members().values().cloned().collect::<Vec<_>>(), db.cluster.answering())
-        };
-        let (members, answering) = self.handle.run(look).await?;
+        let look = |db: &mut Db| (db.cluster.members().len() + 1, db.cluster.nodes(), db.cluster.answering());
+        let (members, peers, answering) = self.handle.run(look).await?;
         self.set_peers(answering);
         let ((staged, mut have_staged), (confirm, confirmed)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let (put, needed) = (self.exchange.begin_put(), level.others(members.len() + 1));
+        let (put, needed) = (self.exchange.begin_put(), level.others(members));
         let version = watch::Sender::new(None);
-        let all = Staged { objects: self.clone(), put, members, needed, version, confirmed };
-        for peer in all.members.clone() {
+        let all = Staged { objects: self.clone(), put, peers, needed, version, confirmed };
+        for peer in all.peers.clone() {
             let (objects, ids, reports) =
                 (self.clone(), hold.ids().to_vec(), [staged.clone(), confirm.clone()]);
             let (put, version, mut end) = (all.put.clone(), all.version.subscribe(), all.version.subscribe());
@@ -72,7 +72,7 @@ impl Objects {
             });
         }
         drop((staged, confirm));
-        await_peers(&all.members, needed, &mut have_staged).await.map_err(Error::NoQuorum)?;
+        await_peers(&all.peers, needed, &mut have_staged).await.map_err(Error::NoQuorum)?;
         Ok(Some(all))
     }
 
@@ -119,7 +119,7 @@ impl Staged {
     /// Waits until enough of the peers with the chunks have all manifests of this node on their disks.
     pub(crate) async fn confirm(mut self) -> Result<(), Error> {
         self.version.send_replace(Some(self.objects.version().await?));
-        await_peers(&self.members, self.needed, &mut self.confirmed).await.map_err(Error::Unconfirmed)
+        await_peers(&self.peers, self.needed, &mut self.confirmed).await.map_err(Error::Unconfirmed)
     }
 }
 
@@ -129,16 +129,16 @@ impl Drop for Staged {
     }
 }
 
-/// Waits for the reports of some members. Fails once no more can come.
+/// Waits for the reports of some peers. Fails once no more can come.
 async fn await_peers(
-    members: &[String],
+    peers: &BTreeSet<String>,
     needed: usize,
     reports: &mut mpsc::UnboundedReceiver<String>,
 ) -> Result<(), Box<Shortfall>> {
-    let mut missing = members.to_vec();
-    while members.len() - missing.len() < needed {
+    let mut missing = Vec::from_iter(peers.clone());
+    while peers.len() - missing.len() < needed {
         let Some(peer) = reports.recv().await else {
-            return Err(Box::new(Shortfall::Nodes { answered: 1 + members.len() - missing.len(), missing }));
+            return Err(Box::new(Shortfall::Nodes { answered: 1 + peers.len() - missing.len(), missing }));
         };
         missing.retain(|other| *other != peer);
     }

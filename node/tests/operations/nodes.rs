@@ -3,6 +3,8 @@
 
 use std::io::{Read, Write};
 use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use crate::common::{self, Data, Node};
 
@@ -18,6 +20,18 @@ pub(crate) fn run(args: &[&str]) -> String {
     let (status, printed) = rejoin(args);
     assert_eq!(status, 0, "{args:?}: {printed}");
     printed
+}
+
+/// Returns the first result that a search finds within 30 s.
+pub(crate) fn until<T>(mut find: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        assert!(begun.elapsed() < Duration::from_secs(30), "a timeout");
+        match find() {
+            Some(found) => return found,
+            None => sleep(Duration::from_millis(20)),
+        }
+    }
 }
 
 /// A client of the Redis protocol.

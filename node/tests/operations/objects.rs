@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::s3::{Answer, KEYS, S3, chunk_files, chunk_name, content};
 use crate::common::{Data, Node, free_ports, url};
-use crate::nodes::{rejoin, run};
+use crate::nodes::{rejoin, run, until};
 
 const MIB: usize = 1 << 20;
 
@@ -106,6 +106,7 @@ fn concurrent_puts_keep_their_chunks_until_they_are_deleted() {
         assert!(host.ok("GET /shop/a", b"").body == later);
         assert!(host.ok(&format!("GET /shop/a?versionId={}", ids[1]), b"").body == earlier);
     }
+    assert_eq!(one.ok("GET /shop?max-keys=1&versions=", b"").elements("NextVersionIdMarker"), ids[..1]);
     let page = one.ok(&format!("GET /shop?key-marker=a&version-id-marker={}&versions=", ids[0]), b"");
     assert_eq!(
         (page.elements("VersionId"), page.elements("IsLatest")),
@@ -629,6 +630,43 @@ fn a_backup_has_the_chunks() {
     }
     let (status, printed) = rejoin(&["restore", &place.at("running"), &place.at("many"), "--shards", "256"]);
     assert!(status == 2 && printed.contains("at most 128 shards"), "{printed}");
+}
+
+#[test]
+fn a_slow_backup_keeps_only_its_own_chunks() {
+    let place = Data::new("objects-slow-backup");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", &content(1, 30 * MIB));
+    let mut backup = TcpStream::connect((Ipv4Addr::LOCALHOST, host.ports[0])).unwrap();
+    write!(backup, "GET /v1/backup HTTP/1.0\r\nHost: localhost:{}\r\n\r\n", host.ports[0]).unwrap();
+    backup.read_exact(&mut vec![0; MIB]).unwrap();
+    host.ok("PUT /shop/b", &content(2, 5_000));
+    host.ok("DELETE /shop/a", b"");
+    host.ok("DELETE /shop/b", b"");
+    host.expect_chunks(30);
+    assert!(std::io::copy(&mut backup, &mut std::io::sink()).unwrap() > 29 * MIB as u64);
+    host.expect_chunks(0);
+}
+
+#[test]
+fn a_node_at_the_address_of_a_lost_member_counts_once() {
+    let place = Data::new("objects-moved");
+    let [mut writer, mut moved, mut lost, diskless] = hosts(&place);
+    let ports = [&writer, &moved, &lost, &diskless].map(|host| host.ports[0]);
+    for (at, host) in [&mut writer, &mut moved, &mut lost].into_iter().enumerate() {
+        host.start(&ports[at + 1..], "quorum");
+    }
+    let _diskless = Node::start_in(&diskless.data, ports[3], &[], &["--durability", "none"].map(Into::into));
+    [&moved, &lost, &diskless].into_iter().for_each(|other| agree(&writer, other));
+    (moved.node, lost.node) = (None, None);
+    lost.data = moved.data;
+    lost.start(&ports[..1], "one");
+    writer.node.as_ref().unwrap().expect_that("/v1/status", |status| !status.contains(&url(ports[1])));
+    until(|| (writer.ask("PUT /shop", &[], b"").status == 200).then_some(()));
+    // Three nodes have a manifest, but only two can have chunks.
+    let put = || writer.ask("PUT /shop/large", &[], &content(1, 5_000)).elements("Message").concat();
+    let refusal = until(|| Some(put()).filter(|message| !message.contains("1 of ")));
+    assert!(refusal.contains("2 of "), "{refusal}");
 }
 
 #[test]

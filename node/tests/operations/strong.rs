@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::{BufRead, Write};
 use std::thread::{self, sleep};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::common::{Data, Node, Redis, free_ports, url};
-use crate::nodes::{rejoin, run};
+use crate::nodes::{rejoin, run, until};
 
 /// Nodes that know each other. A stopped one is `None`.
 struct Store {
@@ -77,17 +77,6 @@ impl Store {
         let leader =
             until(|| (0..3).find(|at| self.nodes[*at].is_some() && self.status(*at)["role"] == "leader"));
         [leader, (leader + 1) % 3, (leader + 2) % 3]
-    }
-}
-
-fn until<T>(mut find: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        assert!(begun.elapsed() < Duration::from_secs(30), "a timeout");
-        match find() {
-            Some(found) => return found,
-            None => sleep(Duration::from_millis(20)),
-        }
     }
 }
 

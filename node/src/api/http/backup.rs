@@ -53,7 +53,7 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
     if !has_chunks {
         refuse_objects(&handle).await?;
     }
-    // The chunks are read after the manifests, so none may be deleted from now on.
+    // The chunks are read after the manifests, so none may be deleted until they are listed.
     let objects = node.objects.clone().map(|objects| (objects.hold_all(), objects));
     let line = Bytes::from(Contents { sharding, has_strong, has_chunks, has_documents }.line());
     let (named, counter) = (Named::default(), node.objects.clone());
@@ -138,11 +138,14 @@ async fn note_named(counter: Option<(Objects, Named)>) -> Result<(), Error> {
 /// are included too: a manifest of the snapshot may have been replaced before the chunks were noted.
 fn parts_of_chunks(
     objects: Objects,
-    held: Arc<()>,
+    all_held: Arc<()>,
     named: &Named,
 ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
     let mut all: BTreeMap<ChunkId, bool> = objects.stored_chunks().map(|id| (id, false)).collect();
     all.extend(named.get().into_iter().flatten().map(|id| (*id, true)));
+    // A backup can take hours. The garbage of later puts need not wait for it.
+    let held = objects.hold(all.keys().copied().collect());
+    drop(all_held);
     let parts = stream::iter(all).map(move |(id, is_named)| {
         let (reader, _held) = (objects.clone(), &held);
         objects.runtime.spawn(async move {

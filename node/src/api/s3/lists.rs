@@ -10,7 +10,7 @@ use s3s::dto::{
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::service::{Answer, Effect, Service, decode, initiator, owner, timestamp};
+use super::service::{Answer, Effect, Service, decode, initiator, owner, real_version, timestamp};
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::listing::{Listed, Query};
 use crate::keyspace::objects::{ObjectVersion, Path};
@@ -41,6 +41,8 @@ type IsLatest = bool;
 struct Page {
     rows: Vec<Row>,
     is_truncated: bool,
+    /// True if the last key has further versions.
+    ends_within_key: bool,
 }
 
 impl Listing {
@@ -76,8 +78,9 @@ impl Listing {
         });
         let mut rows: Vec<Row> = first.into_iter().chain(rows).collect();
         let is_truncated = rows.len() > self.max && self.max > 0;
+        let ends_within_key = matches!(rows.get(self.max), Some((_, Some((_, false)))));
         rows.truncate(self.max);
-        Page { rows, is_truncated }
+        Page { rows, is_truncated, ends_within_key }
     }
 
     async fn objects(&self, service: &Service, bucket: &str, after: String) -> S3Result<Page> {
@@ -217,8 +220,9 @@ pub(super) async fn versions(
     } = request.input;
     let list = Listing::new(prefix, delimiter, max_keys, encoding_type.as_ref())?;
     let query = list.query(key_marker.clone().unwrap_or_default());
-    let last_id =
-        version_id_marker.clone().filter(|id| !id.is_empty() && query.after.starts_with(&query.prefix));
+    let last_id = real_version(version_id_marker.as_deref())
+        .filter(|id| !id.is_empty() && query.after.starts_with(&query.prefix))
+        .map(String::from);
     let read = move |keys: &mut Keyspace, bucket: &str| {
         // The last page may have ended among the versions of a key. If that version is gone, all others follow.
         let rest = last_id.map_or_else(Vec::new, |id| {
@@ -246,6 +250,10 @@ pub(super) async fn versions(
             ..Default::default()
         })
     });
+    // `null` skips the whole key, so a put between the pages does not list it again.
+    let marker =
+        |(version, _): &(ObjectVersion, _)| if page.ends_within_key { version.id() } else { "null".into() };
+    let next_version_id_marker = page.next().and_then(|(_, version)| version.as_ref().map(marker));
     Ok(S3Response::new(ListObjectVersionsOutput {
         name: Some(bucket),
         prefix: Some(list.encode(&list.prefix)),
@@ -255,7 +263,7 @@ pub(super) async fn versions(
         key_marker: Some(list.encode(&key_marker.unwrap_or_default())),
         version_id_marker: Some(version_id_marker.unwrap_or_default()),
         next_key_marker: page.next().map(|(name, _)| list.encode(name)),
-        next_version_id_marker: page.next().and_then(|(_, version)| Some(version.as_ref()?.0.id())),
+        next_version_id_marker,
         is_truncated: Some(page.is_truncated),
         versions: Some(versions.collect::<S3Result<_>>()?),
         common_prefixes: Some(list.common_prefixes(&page)),

@@ -71,11 +71,9 @@ async fn select<T>(
     let head = &manifest.head;
     check_conditions((&request.headers, ""), (head, version.time), S3ErrorCode::NotModified)?;
     let mut headers = headers::of_object(head, version.time, &parameters(&request.uri));
-    // A client that resumes a download of a former version gets all of this one.
-    let is_same = request
-        .headers
-        .get("if-range")
-        .is_none_or(|it| headers.get("etag") == Some(it) || headers.get("last-modified") == Some(it));
+    // A client that resumes a download of a former version gets all of this one. A date proves nothing, since
+    // two versions may have the same second.
+    let is_same = request.headers.get("if-range").is_none_or(|it| headers.get("etag") == Some(it));
     let partial = match (range.filter(|_| is_same), part) {
         (Some(_), Some(_)) => {
             return Err(s3_error!(InvalidRequest, "a request has a range or a part, and not both"));
@@ -196,11 +194,17 @@ fn remove(keys: &mut Keyspace, bucket: &str, key: &str, id: Option<&str>) {
     }
 }
 
+/// Refuses an empty id, as Amazon does. The deletion would succeed, and delete nothing.
+fn check_version_id(id: Option<&str>) -> S3Result {
+    if id == Some("") { Err(s3_error!(InvalidArgument, "a version id cannot be empty")) } else { Ok(()) }
+}
+
 pub(super) async fn delete(
     service: &Service,
     request: S3Request<DeleteObjectInput>,
 ) -> Answer<DeleteObjectOutput> {
     let DeleteObjectInput { bucket, key, version_id, .. } = request.input;
+    check_version_id(version_id.as_deref())?;
     let delete = move |keys: &mut Keyspace, bucket: &str| {
         remove(keys, bucket, &key, version_id.as_deref());
         Ok(DeleteObjectOutput { version_id, ..DeleteObjectOutput::default() })
@@ -222,6 +226,7 @@ pub(super) async fn delete_several(
             "conditional writes are refused: another node could accept the same one"
         ));
     }
+    objects.iter().try_for_each(|it| check_version_id(it.version_id.as_deref()))?;
     let delete = move |keys: &mut Keyspace, bucket: &str| {
         let each = objects.into_iter().map(|ObjectIdentifier { key, version_id, .. }| {
             remove(keys, bucket, &key, version_id.as_deref());

@@ -58,9 +58,38 @@ fn a_read_obeys_its_conditions() {
         // A tag takes precedence over a date.
         (&[("if-match", etag), ("if-unmodified-since", earlier)], 200),
         (&[("if-none-match", other), ("if-modified-since", written)], 200),
+        (&[("range", "bytes=1-"), ("if-range", etag)], 206),
+        (&[("range", "bytes=1-"), ("if-range", other)], 200),
+        // Another version may have been written in the same second.
+        (&[("range", "bytes=1-"), ("if-range", written)], 200),
     ] {
         assert_eq!(host.ask("GET /shop/a", conditions, b"").status, status, "{conditions:?}");
     }
+}
+
+#[test]
+fn a_list_of_versions_passes_a_key_that_is_replaced_between_its_pages() {
+    let place = Data::new("objects-version-pages");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    host.ok("PUT /shop/b", b"milk");
+    let marker = host.ok("GET /shop?max-keys=1&versions=", b"").elements("NextVersionIdMarker").concat();
+    host.ok("PUT /shop/a", b"coffee");
+    let page = host.ok(&format!("GET /shop?key-marker=a&version-id-marker={marker}&versions="), b"");
+    assert_eq!(page.elements("Key"), ["b"]);
+}
+
+#[test]
+fn an_empty_version_id_is_refused() {
+    let place = Data::new("objects-empty-version");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    let xml =
+        b"<Delete><Object><Key>a</Key></Object><Object><Key>b</Key><VersionId></VersionId></Object></Delete>";
+    for (request, body) in [("DELETE /shop/a?versionId=", &b""[..]), ("POST /shop?delete=", xml)] {
+        assert_eq!(host.ask(request, &[], body).elements("Code"), ["InvalidArgument"], "{request}");
+    }
+    assert_eq!(host.ok("GET /shop/a", b"").body, b"tea");
 }
 
 #[test]
