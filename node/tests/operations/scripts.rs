@@ -185,10 +185,12 @@ fn an_endless_script_is_stopped() {
     }
     let members: Vec<String> = (0..20_000).map(|n| n.to_string()).collect();
     client.ask(&format!("SADD s {}", members.join(" ")));
-    for command in ["'ZUNION'", "'ZINTERSTORE', 'to'"] {
-        let script = format!(
-            "local k = {{}} for i = 1, 7000 do k[i] = 's' end redis.call({command}, 7000, unpack(k))"
-        );
+    client.ask("SETRANGE bits 1000000 x");
+    for (command, key) in
+        [("'ZUNION', 7000", "s"), ("'ZINTERSTORE', 'to', 7000", "s"), ("'BITOP', 'XOR', 'to'", "bits")]
+    {
+        let script =
+            format!("local k = {{}} for i = 1, 7000 do k[i] = '{key}' end redis.call({command}, unpack(k))");
         let (begun, answer) = (Instant::now(), eval(&mut client, &script, "0"));
         assert!(answer.contains("--script-timeout") && begun.elapsed() < Duration::from_secs(3), "{answer}");
     }

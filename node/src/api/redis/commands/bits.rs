@@ -8,6 +8,7 @@ use super::{
     Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, is_backwards, positive, read, string_range, whole,
     write,
 };
+use crate::api::redis::lua::STOPPED;
 use crate::keyspace::entry::pages::{Granularity, Patch, Text};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -167,15 +168,19 @@ fn run_len(bytes: &[u8], byte: u8) -> usize {
 }
 
 /// Combines texts byte by byte. As in Redis, zeros follow those that are shorter than `len`.
-fn fold(texts: &[Text<'_>], len: usize, with: impl Fn(u8, u8) -> u8) -> Vec<u8> {
+fn fold(call: &Call<'_>, texts: &[Text<'_>], len: usize, with: impl Fn(u8, u8) -> u8) -> Outcome<Vec<u8>> {
     let mut all = texts[0].get(0..len).into_owned();
     all.resize(len, 0);
     for text in &texts[1..] {
+        // A request can name a large string many times.
+        if call.is_late() {
+            return Err(STOPPED.into());
+        }
         let (both, rest) = all.split_at_mut(text.len());
         both.iter_mut().zip(&*text.get(0..len)).for_each(|(into, byte)| *into = with(*into, *byte));
         rest.iter_mut().for_each(|into| *into = with(*into, 0));
     }
-    all
+    Ok(all)
 }
 
 fn combine(call: &mut Call<'_>) -> Outcome {
@@ -186,9 +191,9 @@ fn combine(call: &mut Call<'_>) -> Outcome {
     let combined: Vec<u8> = match how.as_str() {
         "not" if texts.len() == 1 => texts[0].get(0..len).iter().map(|byte| !byte).collect(),
         "not" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
-        "and" => fold(&texts, len, |a, b| a & b),
-        "or" => fold(&texts, len, |a, b| a | b),
-        "xor" => fold(&texts, len, |a, b| a ^ b),
+        "and" => fold(call, &texts, len, |a, b| a & b)?,
+        "or" => fold(call, &texts, len, |a, b| a | b)?,
+        "xor" => fold(call, &texts, len, |a, b| a ^ b)?,
         _ => return Err(SYNTAX.into()),
     };
     // As in Redis, an empty result removes the key.
