@@ -29,6 +29,8 @@ const MAX_LEASE_BYTES: usize = 512 << 20;
 /// The least size of the pool has room for the largest string.
 const MIN_POOL_BYTES: usize = 80 << 20;
 const MAX_POOL_BYTES: usize = 2 << 30;
+/// The size that each lease of a script gets in any case.
+const MIN_SCRIPT_BYTES: usize = 16 << 20;
 /// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
 /// their buffers leave behind as they grow.
 pub(crate) const COPIES: u64 = 4;
@@ -68,9 +70,17 @@ pub(crate) struct Lease {
     added: usize,
     /// The bytes taken from the pool: a multiple of [`FREE_BYTES`].
     taken: usize,
+    /// The size to which it can grow even if the pool is empty.
+    guaranteed: usize,
 }
 
 impl Lease {
+    /// Returns a lease that ends with its script. Other clients must not stop that between two of its writes,
+    /// and only one runs at a time.
+    pub(crate) fn for_script() -> Self {
+        Lease { added: 0, taken: 0, guaranteed: MIN_SCRIPT_BYTES }
+    }
+
     /// Grows the lease to at least `bytes`. Returns false if there is no room.
     #[inline]
     pub(crate) fn cover(&mut self, bytes: usize) -> bool {
@@ -103,7 +113,7 @@ impl Lease {
 
     /// Returns the size to which the lease could grow now.
     pub(crate) fn limit(&self) -> usize {
-        MAX_LEASE_BYTES.min(self.taken + room())
+        (self.taken + room()).clamp(self.guaranteed, MAX_LEASE_BYTES)
     }
 
     pub(crate) fn added(&self) -> usize {

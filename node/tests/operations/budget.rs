@@ -310,6 +310,45 @@ fn subscriptions_count_as_data() {
     assert_eq!(Redis::connect(redis).ask("SUBSCRIBE news"), "[subscribe news :1]");
 }
 
+/// Returns a client whose open transaction leaves less than 3 MB of the memory for requests.
+fn take_budget(port: u16, other: &mut Redis) -> Redis {
+    let (mut client, echo) = (Redis::connect(port), format!("ECHO {}", "x".repeat(1 << 20)));
+    // The memory for requests stays at 80 MiB, and writes still have room.
+    other.ask("CONFIG SET maxmemory 160mb");
+    other.ask("SETRANGE text 2999999 x");
+    client.ask("MULTI");
+    (0..78).for_each(|_| assert_eq!(client.ask(&echo), "+QUEUED"));
+    assert_refused(&other.ask("GET text"));
+    client
+}
+
+#[test]
+fn other_clients_stop_no_script_between_a_pop_and_a_write() {
+    let data = Data::new("script-reserve");
+    let (_node, redis, mut client) = limited(&data);
+    client.ask(&format!("RPUSH jobs {}", "x".repeat(3_000_000)));
+    let _other = take_budget(redis, &mut client);
+    let take = "EVAL redis.call(ARGV[1],KEYS[2],1,redis.call(ARGV[2],KEYS[1])) 2 jobs taken HSET LPOP";
+    assert_eq!(client.ask(take), "(nil)");
+    assert_eq!(client.ask("HSTRLEN taken 1"), ":3000000");
+}
+
+#[test]
+fn a_group_gets_the_streams_that_fit_into_its_answer() {
+    let data = Data::new("long-streams");
+    let (_node, redis, mut client) = limited(&data);
+    for (stream, value) in [("short", "tea".into()), ("long", "x".repeat(3_000_000))] {
+        client.ask(&format!("XADD {stream} 1-1 job {value}"));
+        client.ask(&format!("XGROUP CREATE {stream} g 0"));
+    }
+    let (mut other, read) =
+        (take_budget(redis, &mut client), "XREADGROUP GROUP g c NOACK STREAMS short long > >");
+    assert_eq!(client.ask(read), "[[short [[1-1 [job tea]]]]]");
+    assert_refused(&client.ask(read));
+    other.ask("DISCARD");
+    assert!(client.ask(read).starts_with("[[long [[1-1 [job xxx"));
+}
+
 #[test]
 fn idle_transactions_give_their_memory_back() {
     let data = Data::new("idle-transactions");

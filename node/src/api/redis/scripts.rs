@@ -11,9 +11,8 @@ use crate::keyspace::entry::Blob;
 
 /// The memory of the compiled scripts, beyond which half of it is freed.
 const MAX_CACHE_BYTES: usize = 32 << 20;
-/// The memory that a script gets even if other requests have leased everything. It is also the amount of
-/// garbage that is left to the incremental collector.
-const MIN_SCRIPT_BYTES: usize = 4 << 20;
+/// The amount of garbage that is left to the incremental collector.
+const MAX_GARBAGE_BYTES: usize = 4 << 20;
 /// The time for scripts after which further ones wait for the next iteration, so that peers are served.
 const TIME_SLICE: Duration = Duration::from_millis(50);
 
@@ -97,10 +96,12 @@ impl Scripts {
             Some(_) => Deadline::after(timeout.saturating_sub(self.spent).max(TIME_SLICE)),
         };
         // The other half is for the answers of its commands, and its own.
-        let bytes = (Lease::default().limit() / 2).max(MIN_SCRIPT_BYTES);
+        let bytes = Lease::for_script().limit() / 2;
         let result = work(self, Limits { deadline: &deadline, bytes });
         self.deadline = Some(deadline);
-        self.interpreter.iter().for_each(|interpreter| interpreter.shrink(2 * self.bytes + MIN_SCRIPT_BYTES));
+        self.interpreter
+            .iter()
+            .for_each(|interpreter| interpreter.shrink(2 * self.bytes + MAX_GARBAGE_BYTES));
         self.spent += begun.elapsed();
         result
     }

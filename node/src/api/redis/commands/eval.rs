@@ -178,7 +178,14 @@ impl<'a, 'b> Host<'a, 'b> {
         let repeatable_at = Some(call.db.keys.writes());
         let is_read_only = is_ro || shebang.is_some_and(|shebang| shebang.no_writes);
         let is_admitted = shebang.is_some();
-        Ok(Host { call, repeatable_at, is_read_only, is_admitted, lease: Lease::default(), last_error: None })
+        Ok(Host {
+            call,
+            repeatable_at,
+            is_read_only,
+            is_admitted,
+            lease: Lease::for_script(),
+            last_error: None,
+        })
     }
 
     fn run(&mut self, args: Args<'_>, reply: &mut Reply) -> Outcome {

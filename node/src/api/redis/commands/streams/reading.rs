@@ -232,10 +232,20 @@ pub(super) fn read(call: &mut Call<'_>) -> Outcome {
     let starts: Vec<Id> = starts.collect::<Outcome<_>>()?;
     // A request can name one stream many times. Its entries stay, so the answer may be refused.
     call.reply.is_vital = false;
-    let (at, mut len) = (call.reply.bytes.len(), 0);
+    let (at, mut len, mut has_delivered) = (call.reply.bytes.len(), 0, false);
     for (key, start) in request.keys.iter().zip(&starts) {
-        len += usize::from(request.answer(call, key, *start)?);
+        let (before, outcome) = (call.reply.bytes.len(), request.answer(call, key, *start));
+        // A group has passed the entries of the earlier streams, so an error would lose them.
+        if has_delivered && (outcome.is_err() || call.reply.is_too_long) {
+            call.reply.discard(before);
+            break;
+        }
+        if outcome? {
+            len += 1;
+            has_delivered |= request.reader.is_some() && *start == Id::MAX && !call.reply.is_too_long;
+        }
     }
+    call.reply.is_vital = has_delivered;
     match request.deadline {
         _ if len > 0 => {
             call.reply.insert(at, |reply| if reply.is_resp3 { reply.map(len) } else { reply.list(len) })
