@@ -194,17 +194,15 @@ fn remove(keys: &mut Keyspace, bucket: &str, key: &str, id: Option<&str>) {
     }
 }
 
-/// Refuses an empty id, as Amazon does. The deletion would succeed, and delete nothing.
-fn check_version_id(id: Option<&str>) -> S3Result {
-    if id == Some("") { Err(s3_error!(InvalidArgument, "a version id cannot be empty")) } else { Ok(()) }
-}
-
 pub(super) async fn delete(
     service: &Service,
     request: S3Request<DeleteObjectInput>,
 ) -> Answer<DeleteObjectOutput> {
     let DeleteObjectInput { bucket, key, version_id, .. } = request.input;
-    check_version_id(version_id.as_deref())?;
+    // As with Amazon. The deletion would succeed, and delete nothing.
+    if version_id.as_deref() == Some("") {
+        return Err(s3_error!(InvalidArgument, "a version id cannot be empty"));
+    }
     let delete = move |keys: &mut Keyspace, bucket: &str| {
         remove(keys, bucket, &key, version_id.as_deref());
         Ok(DeleteObjectOutput { version_id, ..DeleteObjectOutput::default() })
@@ -226,9 +224,10 @@ pub(super) async fn delete_several(
             "conditional writes are refused: another node could accept the same one"
         ));
     }
-    objects.iter().try_for_each(|it| check_version_id(it.version_id.as_deref()))?;
     let delete = move |keys: &mut Keyspace, bucket: &str| {
         let each = objects.into_iter().map(|ObjectIdentifier { key, version_id, .. }| {
+            // MinIO's client for JavaScript sends an empty id for an object that it has listed without one.
+            let version_id = version_id.filter(|id| !id.is_empty());
             remove(keys, bucket, &key, version_id.as_deref());
             DeletedObject { key: Some(key), version_id, ..DeletedObject::default() }
         });

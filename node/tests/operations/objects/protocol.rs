@@ -80,16 +80,14 @@ fn a_list_of_versions_passes_a_key_that_is_replaced_between_its_pages() {
 }
 
 #[test]
-fn an_empty_version_id_is_refused() {
+fn an_empty_version_id_is_refused_in_a_url_and_names_no_version_in_a_batch() {
     let place = Data::new("objects-empty-version");
     let host = alone(&place);
     host.ok("PUT /shop/a", b"tea");
-    let xml =
-        b"<Delete><Object><Key>a</Key></Object><Object><Key>b</Key><VersionId></VersionId></Object></Delete>";
-    for (request, body) in [("DELETE /shop/a?versionId=", &b""[..]), ("POST /shop?delete=", xml)] {
-        assert_eq!(host.ask(request, &[], body).elements("Code"), ["InvalidArgument"], "{request}");
-    }
+    assert_eq!(host.ask("DELETE /shop/a?versionId=", &[], b"").elements("Code"), ["InvalidArgument"]);
     assert_eq!(host.ok("GET /shop/a", b"").body, b"tea");
+    host.ok("POST /shop?delete=", b"<Delete><Object><Key>a</Key><VersionId/></Object></Delete>");
+    assert_eq!(host.ask("GET /shop/a", &[], b"").elements("Code"), ["NoSuchKey"]);
 }
 
 #[test]
