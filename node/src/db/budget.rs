@@ -9,6 +9,7 @@
 //! A command asks before it allocates anything that can exceed both its arguments and the values
 //! that it reads.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use super::Db;
@@ -48,6 +49,11 @@ static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);
 static LEASED: AtomicUsize = AtomicUsize::new(0);
 static EVICTS: AtomicBool = AtomicBool::new(false);
 
+thread_local! {
+    /// The size to which each lease can grow even if the pool is empty.
+    static GUARANTEED: Cell<usize> = const { Cell::new(0) };
+}
+
 /// Returns true if capacity that is never written is free. Eviction counts it, and would make room for it.
 pub(crate) fn is_capacity_free() -> bool {
     !EVICTS.load(Relaxed)
@@ -55,12 +61,31 @@ pub(crate) fn is_capacity_free() -> bool {
 
 /// Returns true if more than half of the pool is leased.
 pub(crate) fn is_scarce() -> bool {
-    LEASED.load(Relaxed) > POOL.load(Relaxed) / 2
+    LEASED.load(Relaxed) > pool() / 2
+}
+
+/// Returns the size of the pool.
+pub(crate) fn pool() -> usize {
+    POOL.load(Relaxed)
 }
 
 /// Returns the bytes of the pool that are not leased.
 pub(crate) fn room() -> usize {
-    POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed))
+    pool().saturating_sub(LEASED.load(Relaxed))
+}
+
+/// Returns the bytes that are leased beyond the pool.
+pub(crate) fn excess() -> usize {
+    LEASED.load(Relaxed).saturating_sub(pool())
+}
+
+/// Runs a script, whose leases can grow even if the pool is empty. Other clients must not stop it between
+/// two of its writes, and only one runs at a time.
+pub(crate) fn as_script<R>(work: impl FnOnce() -> R) -> R {
+    GUARANTEED.set(MIN_SCRIPT_BYTES);
+    let result = work();
+    GUARANTEED.set(0);
+    result
 }
 
 /// A share of the pool, until it is dropped.
@@ -70,17 +95,9 @@ pub(crate) struct Lease {
     added: usize,
     /// The bytes taken from the pool: a multiple of [`FREE_BYTES`].
     taken: usize,
-    /// The size to which it can grow even if the pool is empty.
-    guaranteed: usize,
 }
 
 impl Lease {
-    /// Returns a lease that ends with its script. Other clients must not stop that between two of its writes,
-    /// and only one runs at a time.
-    pub(crate) fn for_script() -> Self {
-        Lease { added: 0, taken: 0, guaranteed: MIN_SCRIPT_BYTES }
-    }
-
     /// Grows the lease to at least `bytes`. Returns false if there is no room.
     #[inline]
     pub(crate) fn cover(&mut self, bytes: usize) -> bool {
@@ -113,11 +130,15 @@ impl Lease {
 
     /// Returns the size to which the lease could grow now.
     pub(crate) fn limit(&self) -> usize {
-        (self.taken + room()).clamp(self.guaranteed, MAX_LEASE_BYTES)
+        (self.taken + room()).clamp(GUARANTEED.get(), MAX_LEASE_BYTES)
     }
 
     pub(crate) fn added(&self) -> usize {
         self.added
+    }
+
+    pub(crate) fn taken(&self) -> usize {
+        self.taken
     }
 
     /// Returns true if [`add`](Self::add) has failed.

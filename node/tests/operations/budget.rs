@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 
 use crate::common::{Data, Node, Redis, free_ports, url};
 use crate::log::start;
-use crate::nodes::run;
+use crate::nodes::{run, until};
 
 /// Starts a node with a limit of 100 MiB. Also returns its Redis port, and a client.
 fn limited(data: &Data) -> (Node, u16, Redis) {
@@ -331,6 +331,68 @@ fn other_clients_stop_no_script_between_a_pop_and_a_write() {
     let take = "EVAL redis.call(ARGV[1],KEYS[2],1,redis.call(ARGV[2],KEYS[1])) 2 jobs taken HSET LPOP";
     assert_eq!(client.ask(take), "(nil)");
     assert_eq!(client.ask("HSTRLEN taken 1"), ":3000000");
+}
+
+#[test]
+fn other_clients_stop_no_command_of_a_script_that_needs_memory_for_its_work() {
+    let data = Data::new("script-work");
+    let (_node, redis, mut client) = limited(&data);
+    client.ask(&format!("RPUSH jobs {}", "x".repeat(3_000_000)));
+    let _other = take_budget(redis, &mut client);
+    assert_refused(&client.ask("SORT jobs ALPHA STORE sorted"));
+    assert_eq!(client.ask("EVAL return(redis.call('sort','jobs','alpha','store','sorted')) 0"), ":1");
+}
+
+#[test]
+fn a_script_returns_the_job_that_it_has_popped_beyond_the_limit() {
+    let data = Data::new("script-answer");
+    let (_node, redis, mut client) = limited(&data);
+    let job = "x".repeat(3_000_000);
+    client.ask(&format!("RPUSH jobs {job}"));
+    let _other = take_budget(redis, &mut client);
+    assert!(client.ask("EVAL return(redis.call('lindex','jobs',0)) 0").ends_with("answer is too long"));
+    let answer = client.ask("EVAL return(redis.call('lpop','jobs')) 0");
+    assert!(answer == job, "{answer:.100}");
+}
+
+#[test]
+fn the_unread_answers_of_scripts_exhaust_memory() {
+    let data = Data::new("script-answers");
+    let (node, redis, mut client) = limited(&data);
+    client.ask(&format!("RPUSH jobs{}", " job".repeat(60)));
+    let _other = take_budget(redis, &mut client);
+    let send = |left| {
+        let mut slow = Redis::connect(redis);
+        slow.send("EVAL redis.call('lpop','jobs');return(redis.call('mget','text','text')) 0");
+        until(|| (client.ask("LLEN jobs") == format!(":{left}")).then_some(()));
+        slow
+    };
+    let _slow: Vec<_> = (0..60).rev().map(send).collect();
+    assert!(peak(&node) < 400, "{} MiB", peak(&node));
+}
+
+#[test]
+fn the_messages_of_the_scripts_in_a_transaction_exhaust_memory() {
+    let data = Data::new("script-messages");
+    let (node, _, mut client) = limited(&data);
+    client.ask("SETRANGE text 9999999 x");
+    client.ask("MULTI");
+    (0..60).for_each(|_| _ = client.ask("EVAL redis.call('publish','news',redis.call('get','text')) 0"));
+    assert!(client.ask("EXEC").starts_with(&format!("[{}-OOM ", "(nil) ".repeat(9))));
+    assert!(peak(&node) < 300, "{} MiB", peak(&node));
+    assert_eq!(client.ask("EVAL return(redis.call('publish','news',redis.call('get','text'))) 0"), ":0");
+}
+
+#[test]
+fn no_script_of_a_transaction_stops_halfway_because_of_the_others() {
+    let data = Data::new("script-neighbours");
+    let (_node, _, mut client) = limited(&data);
+    client.ask("CONFIG SET maxmemory 160mb");
+    let script = "redis.call('incr','sent');redis.call('publish','news',ARGV[1])";
+    let request = format!("EVAL {script} 0 {}", "x".repeat(1 << 20));
+    client.ask("MULTI");
+    (0..50).for_each(|_| _ = client.ask(&request));
+    assert_eq!(client.ask("EXEC"), format!("[{}]", ["(nil)"; 50].join(" ")));
 }
 
 #[test]

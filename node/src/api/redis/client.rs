@@ -84,6 +84,8 @@ pub(super) struct Session {
     pub(super) is_in_transaction: bool,
     /// The timeout of the running script. A script counts as a transaction too.
     pub(super) script_deadline: Option<Deadline>,
+    /// The bytes that the scripts of the running request have written and published.
+    pub(super) script_bytes: usize,
     /// The sorted shards that the pipeline has prepared for the running request.
     pub(super) prepared: ShardList,
     /// The shards with which its script must run again, if those were too few. It has had no effect then.

@@ -34,7 +34,6 @@ use self::run::{MAX_ERROR_BYTES, Refusal, Run, converting};
 use super::error::ErrorReply;
 use super::parser::Parts;
 use super::reply::Reply;
-use crate::db::budget::Lease;
 use crate::keyspace::entry::decimal;
 
 /// The number of instructions between two readings of the clock.
@@ -227,7 +226,7 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
     let words: Parts<'_> =
         words.iter().map(|word| word.as_ref().either(String::as_bytes, |text| &**text)).collect();
     let (bytes, is_resp3) = (Vec::with_capacity(64), Run::with(lua, |run| run.is_resp3));
-    let mut reply = Reply { bytes, is_resp3, lease: Lease::for_script(), ..Reply::default() };
+    let mut reply = Reply { bytes, is_resp3, ..Reply::default() };
     host(&words, &mut reply).map_err(|message| Refusal::of(&message))?;
     let value = || resp::value(lua, &mut &reply.bytes[..]);
     // A number and a missing string take no memory in Lua.

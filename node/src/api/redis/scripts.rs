@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::error::ErrorReply;
 use super::lua::{Compiled, Deadline, Interpreter, Limits, sha1};
-use crate::db::budget::Lease;
+use crate::db::budget::{Lease, as_script};
 use crate::keyspace::entry::Blob;
 
 /// The memory of the compiled scripts, beyond which half of it is freed.
@@ -96,8 +96,8 @@ impl Scripts {
             Some(_) => Deadline::after(timeout.saturating_sub(self.spent).max(TIME_SLICE)),
         };
         // The other half is for the answers of its commands, and its own.
-        let bytes = Lease::for_script().limit() / 2;
-        let result = work(self, Limits { deadline: &deadline, bytes });
+        let result =
+            as_script(|| work(self, Limits { deadline: &deadline, bytes: Lease::default().limit() / 2 }));
         self.deadline = Some(deadline);
         self.interpreter
             .iter()

@@ -17,7 +17,7 @@ use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
-use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::db::budget::{ELEMENT_BYTES, Lease, excess, pool};
 use crate::error::Error;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::Blob;
@@ -51,6 +51,8 @@ const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that w
 
 /// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
 const MAX_NEEDED_SHARDS: usize = 64;
+/// The bytes by which the unsent answers of scripts that have written may exceed the memory for requests.
+const MAX_EXCESS_BYTES: usize = 32 << 20;
 
 /// The commands about the connection or the server that a script may run.
 const ALLOWED: [&str; 11] = [
@@ -79,7 +81,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     call.session.is_in_transaction = true;
     // The limit for answers applies, since a script can repeat a value without an end.
     reply.is_vital = false;
-    let before = reply.bytes.len();
+    let (before, leased, writes) = (reply.bytes.len(), reply.lease.taken(), call.db.keys.writes());
     let outcome = scripts.limited(timeout, was_in_transaction, |scripts, limits| {
         let hash = match given {
             Given::Source => scripts.add(args[1], false, limits)?,
@@ -98,6 +100,12 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
         }
         outcome
     });
+    if !was_in_transaction {
+        call.session.script_bytes = 0;
+    }
+    // The answer outlives the script. After a write it may be all that is left of a value.
+    let max_excess = if call.db.keys.writes() == writes { 0 } else { MAX_EXCESS_BYTES };
+    reply.is_too_long |= reply.lease.taken() > leased && excess() > max_excess;
     (call.session.is_in_transaction, call.session.script_deadline) = (was_in_transaction, None);
     (call.clients.scripts, *call.reply, call.session.database) = (scripts, reply, database);
     if call.session.needed.is_empty() {
@@ -168,6 +176,10 @@ struct Host<'a, 'b> {
 
 impl<'a, 'b> Host<'a, 'b> {
     fn new(call: &'a mut Call<'b>, shebang: Option<Shebang>, is_ro: bool) -> Outcome<Self> {
+        // Each script of a transaction has a lease of its own, so that none fails halfway because of the others.
+        if call.session.script_bytes > pool() {
+            return Err(Error::RequestTooLarge.into());
+        }
         // A script with a shebang declares its writes, and is refused as a whole.
         if let Some(Shebang { no_writes: false, allow_oom }) = shebang {
             if is_ro {
@@ -178,14 +190,7 @@ impl<'a, 'b> Host<'a, 'b> {
         let repeatable_at = Some(call.db.keys.writes());
         let is_read_only = is_ro || shebang.is_some_and(|shebang| shebang.no_writes);
         let is_admitted = shebang.is_some();
-        Ok(Host {
-            call,
-            repeatable_at,
-            is_read_only,
-            is_admitted,
-            lease: Lease::for_script(),
-            last_error: None,
-        })
+        Ok(Host { call, repeatable_at, is_read_only, is_admitted, lease: Lease::default(), last_error: None })
     }
 
     fn run(&mut self, args: Args<'_>, reply: &mut Reply) -> Outcome {
@@ -272,7 +277,9 @@ impl<'a, 'b> Host<'a, 'b> {
             let Db { memory, pubsub, .. } = &*self.call.db;
             let is_claimed = command.adds_data() && memory.limit().is_some() && pubsub.monitors.is_empty();
             let overhead = if is_claimed { 0 } else { ELEMENT_BYTES };
-            self.lease.add(bytes.max(command.unclaimed_bytes(args)) + overhead)?;
+            let bytes = bytes.max(command.unclaimed_bytes(args)) + overhead;
+            self.lease.add(bytes)?;
+            self.call.session.script_bytes += bytes;
         }
         Ok(())
     }

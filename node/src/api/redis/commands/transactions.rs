@@ -105,7 +105,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
             call.reply.error(&message);
         }
     }
-    call.session.is_in_transaction = false;
+    (call.session.is_in_transaction, call.session.script_bytes) = (false, 0);
     call.db.memory.end_transaction();
     Ok(())
 }
