@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::keyspace::Keyspace;
 use crate::keyspace::after;
 use crate::keyspace::entry::stream::Stream;
-use crate::keyspace::entry::{Blob, Keys, View};
+use crate::keyspace::entry::{Blob, Keys, Value, View};
 use crate::keyspace::members::NodeId;
 
 /// The maximum number of keys and members that are digested each second.
@@ -81,18 +81,23 @@ impl Slice {
         let fields = [value.hash(), value.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
         for (name, field) in fields.take(MAX_ITEMS) {
             self.add(name);
-            self.add(&field.read());
+            self.add_chunked(&field.value());
         }
-        let items = value.list().into_iter().flat_map(|list| list.iter()).filter_map(|(_, item)| item.get());
-        items.take(MAX_ITEMS).for_each(|item| self.add(item));
+        let items = value.list().into_iter().flat_map(|list| list.iter()).map(|(_, item)| item.value());
+        items.take(MAX_ITEMS).for_each(|item| self.add_chunked(&item));
         let end = self.items + MAX_ITEMS;
         for entry in value.stream().into_iter().flat_map(Stream::iter) {
             if self.items >= end {
                 break;
             }
             self.add(&u128::from(entry.id).to_le_bytes());
-            entry.body.peek().fields().take(MAX_ITEMS).for_each(|text| self.add(text));
+            self.add_chunked(&entry.body.peek().block());
         }
+    }
+
+    fn add_chunked(&mut self, value: &Value<'_>) {
+        self.bytes.extend((value.len() as u32).to_le_bytes());
+        self.add(value.start());
     }
 
     fn add(&mut self, bytes: &[u8]) {

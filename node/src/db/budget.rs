@@ -184,11 +184,11 @@ pub(crate) fn size_of_value(view: View<'_>) -> usize {
 /// Does the same, but measures only the first members of a collection.
 pub(crate) fn size_from_samples(view: View<'_>, samples: usize) -> usize {
     let members = view.set().into_iter().flat_map(|set| set.iter());
-    let items = view.list().into_iter().flat_map(|items| items.iter()).filter_map(|(_, item)| item.get());
+    let items = view.list().into_iter().flat_map(|items| items.iter()).map(|(_, item)| item.value().len());
     let fields = [view.hash(), view.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
-    let fields = fields.map(|(name, value)| name.len() + value.read().len());
+    let fields = fields.map(|(name, value)| name.len() + value.value().len());
     let parts = fields.chain(view.stream().into_iter().flat_map(Stream::sizes));
-    let measured: usize = members.chain(items).map(|bytes| bytes.len()).chain(parts).take(samples).sum();
+    let measured: usize = members.map(|member| member.len()).chain(items).chain(parts).take(samples).sum();
     let contents = if view.len() > samples { measured / samples * view.len() } else { measured };
     (1 + view.len()) * ELEMENT_BYTES + view.text_size() + contents
 }

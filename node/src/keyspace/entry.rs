@@ -26,6 +26,7 @@ mod parts;
 pub(crate) mod registers;
 mod sorted;
 pub(crate) mod stream;
+mod value;
 
 use std::borrow::Cow;
 
@@ -49,6 +50,7 @@ use self::parts::Parts;
 use self::registers::{Registers, Sketch};
 pub(crate) use self::sorted::Sorted;
 use self::stream::Stream;
+pub(crate) use self::value::Value;
 pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
 
@@ -259,15 +261,31 @@ fn read<'a>(text: Option<&'a [u8]>, added: Option<&Added>) -> Option<Cow<'a, [u8
 }
 
 impl Field {
+    /// Returns the text that was set, plus everything that was added to it.
+    #[inline]
+    pub(crate) fn value(&self) -> Value<'_> {
+        let (text, added) = (self.written(), self.added.get().filter(|added| !added.is_empty()));
+        let sum = added.and_then(|added| added.to(text.as_ref().map_or(b"0", Value::start)));
+        sum.map(|sum| sum.into_bytes().into()).or(text).unwrap_or_default()
+    }
+
+    /// Does the same, and copies a value with several chunks.
     pub(crate) fn read(&self) -> Cow<'_, [u8]> {
-        read(self.text.get().map(|text| &**text), self.added.get()).unwrap_or_default()
+        self.value().into_bytes()
+    }
+
+    #[inline]
+    fn written(&self) -> Option<Value<'_>> {
+        Value::latest(self.text.inner().values().map(|(time, bytes)| (time, bytes))).map(|(_, text)| text)
     }
 
     /// Returns the value as an integer; `None` if it is none.
     pub(crate) fn whole(&self) -> Option<i64> {
-        let text = self.text.get().map_or(&b"0"[..], |text| text);
-        let sum = self.added.get().and_then(|added| added.to_integer(text));
-        sum.map_or_else(|| integer(&self.read()), |sum| sum.try_into().ok())
+        let sum = self
+            .added
+            .get()
+            .and_then(|added| added.to_integer(self.written().as_ref().map_or(b"0", Value::start)));
+        sum.map_or_else(|| integer(self.value().start()), |sum| sum.try_into().ok())
     }
 
     /// Returns the score of a member.
@@ -666,7 +684,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
         entry.more.edit(|more| {
             more.set.extend(from.set().into_iter().flat_map(OrSet::iter).cloned());
             for (name, value) in from.hash().into_iter().flatten() {
-                set_field(&mut more.hash, name, &*value.read());
+                set_field(&mut more.hash, name, value.value());
             }
             if let Some(from) = from.ranked() {
                 more.sorted.edit(|sorted| Sorted::fill(sorted, from.rows_after(None).collect()));
@@ -711,9 +729,19 @@ pub(crate) fn set_score(scores: &mut Edit<'_, DotMap<Blob, Field>>, member: &[u8
 }
 
 /// Sets a value in a hash.
-pub(crate) fn set_field(fields: &mut Edit<'_, DotMap<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
+pub(crate) fn set_field<'a>(
+    fields: &mut Edit<'_, DotMap<Blob, Field>>,
+    key: &[u8],
+    value: impl Into<Value<'a>>,
+) {
     let mut field = fields.entry(key.into());
-    field.text.set(value.into());
+    let (first, rest) = value.into().into_facts();
+    field.text.set(first);
+    for chunk in rest {
+        let mut facts = field.text.inner();
+        let time = facts.values().map(|(time, _)| *time).max().unwrap_or_default();
+        facts.add((time, chunk));
+    }
     // The new value replaces what was added before.
     if field.added.get().is_some() {
         field.added.clear();

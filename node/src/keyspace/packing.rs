@@ -309,7 +309,7 @@ mod tests {
         lima.set_fields(b"hash", &[[b"name", b"Alice"]]).unwrap();
         let shard = lima.of(b"hash");
         lima.all[shard].join_ref(oslo.all[shard].state());
-        assert_eq!(lima.field(b"hash", b"name").unwrap().unwrap(), &b"Alice"[..]);
+        assert_eq!(lima.field(b"hash", b"name").unwrap().unwrap().start(), &b"Alice"[..]);
         assert!(packed(&mut lima).is_empty());
     }
 }

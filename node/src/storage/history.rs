@@ -114,7 +114,7 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
     }
     for (place, item) in &parts.list {
         let events = history.blame(|keys| more(keys, key)?.list.get(place));
-        add(dots(events), format!("item {}", shown(item.get().map_or(&b""[..], |item| item))));
+        add(dots(events), format!("item {}", shown(&item.value().into_bytes())));
     }
     for StreamEntry { id, body, .. } in value.view().stream().into_iter().flat_map(Stream::iter) {
         add(keys.token_of(&*body.peek()).dots().collect(), format!("entry {id}"));
@@ -178,8 +178,8 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         }
     }
     for (place, _) in &more.list {
-        let item = view.list().and_then(|items| items.get(place)).and_then(Item::get);
-        add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
+        let item = view.list().and_then(|items| items.get(place)).map(Item::value);
+        add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(&item.into_bytes()))));
     }
     if let Some(stream) = view.stream().filter(|_| has_rare) {
         add(format!("is a stream of {} entries, up to {}", stream.len(), stream.last_id()));

@@ -22,7 +22,9 @@ use serde::de::IgnoredAny;
 use super::ApiError;
 use super::body::Content;
 use super::params::{self, Order, Params};
-use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of, to_store};
+use super::values::{
+    self, array, fitting, fitting_value, json_of_collection, quoted, quoted_len, raw, text_of, to_store,
+};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
@@ -30,9 +32,9 @@ use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::decimal::{float, integer, respelled};
-use crate::keyspace::entry::{Kind, NEVER, Number, StringValue};
+use crate::keyspace::entry::{Kind, NEVER, Number, StringValue, Value};
 use crate::keyspace::ranks::Row;
-use crate::keyspace::types::list::{End, item};
+use crate::keyspace::types::list::End;
 use crate::keyspace::types::zset::Condition;
 
 /// The largest size of a key, in bytes.
@@ -434,7 +436,7 @@ impl Request {
             }
             Act::Push(end, item) => return Ok(Some(keys.push(key, *end, &[item])?.to_string())),
             Act::Pop(end) => {
-                let taken = keys.pop(key, *end, 1)?.and_then(|mut taken| taken.pop());
+                let taken = keys.pop(key, *end, 1)?.and_then(|mut taken| taken.pop()).map(Value::into_bytes);
                 // The answer is all that is left of the item, so it is sent beyond the limit, too.
                 _ = lease.add(taken.as_deref().map_or(0, quoted_len));
                 return Ok(Some(taken.as_deref().map_or_else(null, quoted)));
@@ -459,7 +461,9 @@ impl Request {
                 None => Some(if kind == Kind::Hash { "{}" } else { "[]" }.into()),
             },
             Act::Get(Kind::Set) => Some(keys.set(key)?.is_some_and(|set| set.contains(part)).to_string()),
-            Act::Get(Kind::Hash) => keys.field(key, part)?.as_deref().map_or_else(null, quote),
+            Act::Get(Kind::Hash) => {
+                keys.field(key, part)?.map(Value::into_bytes).as_deref().map_or_else(null, quote)
+            }
             Act::Get(_) => keys.score(key, part)?.map(values::number).or_else(null),
             Act::Ranks(order, limit) => {
                 let Some(ranks) = keys.ranks(key) else { return Ok(Some("[]".into())) };
@@ -474,7 +478,7 @@ impl Request {
             }
             Act::Items(limit) => {
                 let items = keys.list(key)?.into_iter().flat_map(|items| items.iter()).take(limit);
-                array(items.map(|(_, register)| fitting(item(register), &mut fits)))
+                array(items.map(|(_, register)| fitting_value(register.value(), &mut fits)))
             }
             _ => {
                 // A count that was never written is 0.

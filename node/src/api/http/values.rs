@@ -12,8 +12,8 @@ use serde_json::value::RawValue;
 use super::ApiError;
 use crate::db::budget::Lease;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::decimal;
-use crate::keyspace::entry::{Kind, StringValue, View};
+use crate::keyspace::entry::stream::Fields;
+use crate::keyspace::entry::{self, Kind, StringValue, View, decimal};
 
 /// Returns the stored text for a JSON value: the content of a string, or the JSON itself for any
 /// other value.
@@ -100,20 +100,18 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
     match view.kind()? {
         Kind::Text => None,
         Kind::Set => array(view.set()?.iter().map(|member| fitting(member, fits))),
-        Kind::List => {
-            let items = view.list()?.iter().filter_map(|(_, item)| item.get());
-            array(items.map(|item| fitting(item, fits)))
-        }
-        Kind::Hash => {
-            object(view.hash()?.iter().map(|(name, value)| {
-                Some((fitting(name, fits)?, fitting(&value.read(), fits)?.into_owned()))
-            }))
-        }
+        Kind::List => array(view.list()?.iter().map(|(_, item)| fitting_value(item.value(), fits))),
+        Kind::Hash => object(
+            view.hash()?
+                .iter()
+                .map(|(name, value)| Some((fitting(name, fits)?, fitting_value(value.value(), fits)?))),
+        ),
         Kind::Stream => object(view.stream()?.iter().map(|entry| {
             // A name may occur several times in an entry, so names and values alternate in an array.
             let id = entry.id.to_string();
             fits(id.len()).then_some(())?;
-            Some((id, raw(array(entry.body.peek().fields().map(|text| fitting(text, fits)))?)))
+            let body = entry.body.peek();
+            Some((id, raw(array(Fields(&body.block().into_bytes()).map(|text| fitting(text, fits)))?)))
         })),
         Kind::Sorted => object(
             view.sorted()?
@@ -127,6 +125,17 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
 pub(super) fn fitting<'a>(text: &'a [u8], fits: &mut dyn FnMut(usize) -> bool) -> Option<Cow<'a, str>> {
     // The escapes are counted only if the text itself fits.
     (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| String::from_utf8_lossy(text))
+}
+
+/// Does the same for a field or an item.
+pub(super) fn fitting_value<'a>(
+    value: entry::Value<'a>,
+    fits: &mut dyn FnMut(usize) -> bool,
+) -> Option<Cow<'a, str>> {
+    match value.into_bytes() {
+        Cow::Borrowed(text) => fitting(text, fits),
+        Cow::Owned(text) => fitting(&text, fits).map(|text| text.into_owned().into()),
+    }
 }
 
 /// Returns a JSON array; `None` as soon as an item is `None`.

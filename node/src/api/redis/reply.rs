@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use crate::db::budget::{FREE_BYTES, Lease, is_capacity_free};
 use crate::keyspace::database::name_of;
+use crate::keyspace::entry::Value;
 use crate::keyspace::entry::decimal::text_of;
 use crate::keyspace::entry::pages::Text;
 
@@ -137,6 +138,25 @@ impl Reply {
         self.head(b'$', text.len());
         text.pieces().for_each(|piece| self.put(&piece));
         self.end();
+    }
+
+    #[inline]
+    pub(super) fn value(&mut self, value: &Value<'_>) {
+        self.head(b'$', value.len());
+        value.chunks().for_each(|chunk| self.put(chunk));
+        self.end();
+    }
+
+    pub(super) fn values(&mut self, all: &[Value<'_>]) {
+        self.list(all.len());
+        all.iter().for_each(|value| self.value(value));
+    }
+
+    pub(super) fn maybe_value(&mut self, value: Option<Value<'_>>) {
+        match value {
+            Some(value) => self.value(&value),
+            None => self.null(),
+        }
     }
 
     /// Appends the name of a key, without its database.

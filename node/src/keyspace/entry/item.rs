@@ -5,7 +5,7 @@ use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
 use rejoin::kernel::{Dots, Newtype};
 use rejoin::observe::{Comparison, Diff, Observe};
 
-use super::Blob;
+use super::{Blob, Value};
 
 /// A register in which the latest write wins. Unlike an `LwwRegister`, it stores no time for its first
 /// value: nothing is concurrent with that, and most items never get another one.
@@ -33,8 +33,9 @@ impl Written {
 }
 
 impl Item {
-    pub(crate) fn get(&self) -> Option<&Blob> {
-        self.latest().map(|(_, bytes)| bytes)
+    #[inline]
+    pub(crate) fn value(&self) -> Value<'_> {
+        self.latest().map(|(_, value)| value).unwrap_or_default()
     }
 
     /// Returns the bytes of all concurrent values.
@@ -43,27 +44,35 @@ impl Item {
     }
 
     /// Returns the write with the greatest time; of equal ones, that with the greatest dot.
-    fn latest(&self) -> Option<(u64, &Blob)> {
-        self.0.values().map(Written::parts).max_by_key(|(time, _)| *time)
+    #[inline]
+    fn latest(&self) -> Option<(u64, Value<'_>)> {
+        Value::latest(self.0.values().map(Written::parts))
     }
 
     /// Sets the value of a new item.
-    pub(crate) fn create(mut item: Edit<'_, Item>, bytes: Blob) {
-        item.inner().write(Written::First(bytes));
+    pub(crate) fn create(item: Edit<'_, Item>, bytes: Blob) {
+        Item::write(item, 0, bytes.into());
     }
 
     /// Makes a new item equal to another one. It keeps the time, since a copy has the position of its original, and
     /// may meet a concurrent write there.
-    pub(crate) fn copy(mut item: Edit<'_, Item>, from: &Item) {
-        if let Some((time, bytes)) = from.latest() {
-            item.inner().write(Written::new(time, bytes.clone()));
+    pub(crate) fn copy(item: Edit<'_, Item>, from: &Item) {
+        if let Some((time, value)) = from.latest() {
+            Item::write(item, time, value);
         }
     }
 
     /// Sets the value of any item.
-    pub(crate) fn set(mut item: Edit<'_, Item>, bytes: Blob, now: u64) {
+    pub(crate) fn set(item: Edit<'_, Item>, bytes: Blob, now: u64) {
         let time = item.latest().map_or(0, |(time, _)| time.max(now));
-        item.inner().write(Written::new(time, bytes));
+        Item::write(item, time, bytes.into());
+    }
+
+    #[inline]
+    fn write(mut item: Edit<'_, Item>, time: u64, value: Value<'_>) {
+        let (first, rest) = value.into_facts();
+        item.inner().write(Written::new(time, first));
+        rest.for_each(|chunk| item.inner().add(Written::new(time, chunk)));
     }
 }
 

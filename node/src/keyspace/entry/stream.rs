@@ -275,7 +275,7 @@ impl Stream {
             heads: marks(&self.heads).collect(),
             entries: self
                 .iter()
-                .map(|entry| (entry.writer, entry.id, entry.body.peek().block().clone()))
+                .map(|entry| (entry.writer, entry.id, entry.body.peek().block().into_blob()))
                 .collect(),
             max_deleted: self.summary().max_deleted,
             groups: self.all_groups().map(group).collect(),
@@ -494,7 +494,7 @@ pub(crate) fn remove(stream: &mut Handle<'_, Stream>, part: &Part) {
 pub(crate) fn fill(stream: &mut Handle<'_, Stream>, contents: Contents) {
     contents.heads.into_iter().for_each(|(writer, head)| stream.heads.entry(writer).offer(head));
     for (writer, id, fields) in contents.entries {
-        stream.logs.entry(writer).entry(id).inner().write(fields);
+        Body::set(stream.logs.entry(writer).entry(id), fields);
     }
     stream.max_deleted.offer(contents.max_deleted);
     for GroupContents { name, start, cursors, consumers } in contents.groups {

@@ -94,7 +94,7 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
     while !here.flush_some() {}
     merge(&mut there, &here);
     for keys in [here, there] {
-        assert_eq!(*keys.field(b"hash", &1_i64.to_be_bytes()).unwrap().unwrap(), *b"1");
+        assert_eq!(keys.field(b"hash", &1_i64.to_be_bytes()).unwrap().unwrap().start(), b"1");
         assert_eq!((keys.members_of(b"hash"), keys.members_of(b"set"), keys.len()), (1, 1, 2));
     }
 }
@@ -284,7 +284,7 @@ fn removals_on_two_nodes_repeat_no_increment() {
     }
     writer.increment_field(KEY, b"count", 1).unwrap();
     [one, other].iter().for_each(|keys| merge(&mut writer, keys));
-    assert_eq!(*writer.field(KEY, b"count").unwrap().unwrap(), *b"1");
+    assert_eq!(writer.field(KEY, b"count").unwrap().unwrap().start(), b"1");
 }
 
 #[test]

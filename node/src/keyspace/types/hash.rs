@@ -6,20 +6,18 @@
 //! | sets `f` | removes `f`, or deletes the key | `f` |
 //! | adds 1 to `f` | adds 2 to `f` | 3 more |
 
-use std::borrow::Cow;
-
 use rejoin::kernel::Handle;
 
 use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{float, respelled};
-use crate::keyspace::entry::{Collections, Field, Part, View, add, set_field, view};
+use crate::keyspace::entry::{Collections, Field, Part, Value, View, add, set_field, view};
 
 impl Keyspace {
     /// Returns the value of a field.
-    pub(crate) fn field(&self, key: &[u8], field: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
-        Ok(self.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read))
+    pub(crate) fn field(&self, key: &[u8], field: &[u8]) -> Result<Option<Value<'_>>, Error> {
+        Ok(self.hash(key)?.and_then(|hash| hash.get(field)).map(Field::value))
     }
 
     /// Sets fields to values. Returns the number of new ones.
@@ -72,16 +70,16 @@ impl Keyspace {
         key: &[u8],
         field: &[u8],
         by: &[u8],
-    ) -> Result<Cow<'_, [u8]>, Error> {
+    ) -> Result<Value<'_>, Error> {
         let old = self.field(key, field)?;
-        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::FieldNotNumber)?
+        if !(old.as_ref().map_or(Some(0.0), |old| float(old.start())).ok_or(Error::FieldNotNumber)?
             + float(by).ok_or(Error::NotNumber)?)
         .is_finite()
         {
             return Err(Error::NotFinite);
         }
         let (by, is_new) = (Part::parse(by), old.is_none());
-        match old.filter(|_| by.is_none()).and_then(|old| respelled(&old)) {
+        match old.filter(|_| by.is_none()).and_then(|old| respelled(old.start())) {
             Some(text) => {
                 self.update_members(key, |more| set_field(&mut more.hash, field, text.into_bytes()))
             }

@@ -12,7 +12,7 @@ use rejoin::kernel::DotMap;
 use super::parts;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, Item, ListPosition, View};
+use crate::keyspace::entry::{Blob, Item, ListPosition, Value, View};
 
 pub(crate) type Items = DotMap<ListPosition, Item>;
 
@@ -32,10 +32,6 @@ impl End {
     pub(crate) fn of(self, items: &Items) -> Option<(&ListPosition, &Item)> {
         if self == End::Left { items.iter().next() } else { items.iter().next_back() }
     }
-}
-
-pub(crate) fn item(register: &Item) -> &[u8] {
-    register.get().map_or(&[], |item| item)
 }
 
 pub(super) fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
@@ -63,7 +59,12 @@ impl Keyspace {
     }
 
     /// Removes up to `count` items from an end, and returns them; `None` if there is no list.
-    pub(crate) fn pop(&mut self, key: &[u8], end: End, count: usize) -> Result<Option<Vec<Blob>>, Error> {
+    pub(crate) fn pop(
+        &mut self,
+        key: &[u8],
+        end: End,
+        count: usize,
+    ) -> Result<Option<Vec<Value<'static>>>, Error> {
         if self.list(key)?.is_none() {
             return Ok(None);
         }
@@ -71,7 +72,7 @@ impl Keyspace {
         self.update_members(key, |more| {
             while taken.len() < count {
                 let Some((position, register)) = end.of(&more.list) else { break };
-                taken.push(register.get().cloned().unwrap_or(Blob::EMPTY));
+                taken.push(register.value().into_owned());
                 let position = position.clone();
                 more.list.remove(&position);
             }
@@ -89,7 +90,7 @@ impl Keyspace {
         ends: [End; 2],
     ) -> Result<Option<Blob>, Error> {
         let Some((_, first)) = self.list(from)?.and_then(|items| ends[0].of(items)) else { return Ok(None) };
-        let moved = first.get().cloned().unwrap_or_default();
+        let moved = first.value().into_blob();
         self.coalesce_if_small(moved.len());
         // The push comes first, as in Redis. It may fail, and a list that is rotated must keep its expiry.
         self.push(to, ends[1], &[&moved])?;

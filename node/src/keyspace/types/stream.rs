@@ -17,8 +17,8 @@ use smallvec::SmallVec;
 
 use crate::error::Error;
 use crate::keyspace::entry::stream::{
-    Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove, remove_pending,
-    restart, set_cursor,
+    Body, Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove,
+    remove_pending, restart, set_cursor,
 };
 use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
@@ -45,7 +45,7 @@ impl Keyspace {
     /// Adds an entry whose id is greater than the last one. Creates the stream if there is none.
     pub(crate) fn add_entry(&mut self, key: &[u8], writer: NodeId, id: Id, fields: &[&[u8]]) {
         self.update_stream(key, |stream| {
-            stream.logs.entry(writer).entry(id).inner().write(Fields::pack(fields));
+            Body::set(stream.logs.entry(writer).entry(id), Fields::pack(fields));
             let mut head = stream.heads.entry(writer);
             let added = head.get().and_then(|head| head.count).unwrap_or_default();
             head.offer(Mark { id, count: Some(added.saturating_add(1)) });

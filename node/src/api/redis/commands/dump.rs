@@ -90,7 +90,7 @@ fn dump(call: &mut Call<'_>) -> Outcome {
         }
     } else if let Some(items) = view.list() {
         begin(LIST, items.len());
-        items.iter().for_each(|(_, item)| put(&mut out, item.get().map_or(&[], |item| &**item)));
+        items.iter().for_each(|(_, item)| put(&mut out, &item.value().into_bytes()));
     } else if let Some(members) = view.sorted() {
         begin(SORTED, members.len());
         for (member, score) in members {

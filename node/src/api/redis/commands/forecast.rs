@@ -143,8 +143,7 @@ impl<'a> Forecast<'a> {
             && let Ok(Some(list)) = shards.list(key)
         {
             let ends = list.iter().take(self.depth).chain(list.iter().rev().take(self.depth));
-            let items = ends.filter_map(|(_, item)| item.get());
-            self.largest_item = items.map(|item| item.len()).fold(self.largest_item, usize::max);
+            self.largest_item = ends.map(|(_, item)| item.value().len()).fold(self.largest_item, usize::max);
         }
     }
 }

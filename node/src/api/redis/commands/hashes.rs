@@ -58,7 +58,7 @@ fn set_new(call: &mut Call<'_>) -> Outcome {
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
-    call.reply.maybe(call.db.keys.field(call.args[1], call.args[2])?.as_deref());
+    call.reply.maybe_value(call.db.keys.field(call.args[1], call.args[2])?);
     Ok(())
 }
 
@@ -66,7 +66,7 @@ fn get_many(call: &mut Call<'_>) -> Outcome {
     let hash = call.db.keys.hash(call.args[1])?;
     call.reply.list(call.args.len() - 2);
     for field in &call.args[2..] {
-        call.reply.maybe(hash.and_then(|hash| hash.get(*field)).map(Field::read).as_deref());
+        call.reply.maybe_value(hash.and_then(|hash| hash.get(*field)).map(Field::value));
     }
     Ok(())
 }
@@ -84,7 +84,7 @@ fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
             call.reply.bulk(name);
         }
         if with_values {
-            call.reply.bulk(&value.read());
+            call.reply.value(&value.value());
         }
     }
     Ok(())
@@ -104,7 +104,7 @@ fn exists(call: &mut Call<'_>) -> Outcome {
 
 fn value_len(call: &mut Call<'_>) -> Outcome {
     let field = call.db.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
-    call.reply.number(field.map_or(0, |field| field.read().len()));
+    call.reply.number(field.map_or(0, |field| field.value().len()));
     Ok(())
 }
 
@@ -122,7 +122,7 @@ fn add_real(call: &mut Call<'_>) -> Outcome {
     if !real(call.args[3])?.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
-    call.reply.bulk(&call.db.keys.increment_field_float(call.args[1], call.args[2], call.args[3])?);
+    call.reply.value(&call.db.keys.increment_field_float(call.args[1], call.args[2], call.args[3])?);
     Ok(())
 }
 
@@ -146,7 +146,7 @@ fn any(call: &mut Call<'_>) -> Outcome {
         }
         call.reply.bulk(name);
         if with_values {
-            call.reply.bulk(&value.read());
+            call.reply.value(&value.value());
         }
     }
     Ok(())

@@ -145,7 +145,7 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
         return if is_intset { "intset" } else { "hashtable" };
     }
     if let Some(hash) = view.hash() {
-        let sizes = &mut hash.iter().map(|(name, value)| name.len().max(value.read().len()));
+        let sizes = &mut hash.iter().map(|(name, value)| name.len().max(value.value().len()));
         return if is_within("hash", hash.len(), sizes) { "listpack" } else { "hashtable" };
     }
     if view.stream().is_some() {

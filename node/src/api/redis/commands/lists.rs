@@ -10,7 +10,7 @@ use super::{
 };
 use crate::keyspace::entry::{Item, ListPosition};
 use crate::keyspace::trim::Trimmed;
-use crate::keyspace::types::list::{End, Items, item};
+use crate::keyspace::types::list::{End, Items};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("lpush", -3, ONE, |call| push(call, End::Left, false)).grows(Growth::Items).with(Flags::QUICK),
@@ -83,8 +83,8 @@ fn pop(call: &mut Call<'_>, end: End) -> Outcome {
     match (call.db.keys.pop(key, end, count.unwrap_or(1))?, count) {
         // As in Redis, a client that gave a count gets a missing list, and not a missing text.
         (None, Some(_)) => call.reply.no_list(),
-        (Some(taken), Some(_)) => call.reply.bulks(&taken),
-        (taken, None) => call.reply.maybe(taken.unwrap_or_default().first().map(|item| &**item)),
+        (Some(taken), Some(_)) => call.reply.values(&taken),
+        (taken, None) => call.reply.maybe_value(taken.unwrap_or_default().pop()),
     }
     Ok(())
 }
@@ -101,7 +101,7 @@ fn get_range(call: &mut Call<'_>) -> Outcome {
     let range = items.and_then(|items| range(start, end, items.len())).unwrap_or(0..0);
     call.reply.list(range.len());
     let wanted = items.into_iter().flat_map(|items| items.iter().skip(range.start).take(range.len()));
-    wanted.for_each(|(_, register)| call.reply.bulk(item(register)));
+    wanted.for_each(|(_, register)| call.reply.value(&register.value()));
     Ok(())
 }
 
@@ -120,7 +120,7 @@ fn get(call: &mut Call<'_>) -> Outcome {
         Some(items) => find(items, whole(call.args[2])?),
         None => None,
     };
-    call.reply.maybe(found.map(|(_, found)| item(found)));
+    call.reply.maybe_value(found.map(|(_, found)| found.value()));
     Ok(())
 }
 
@@ -145,7 +145,7 @@ fn insert(call: &mut Call<'_>) -> Outcome {
         call.reply.number(0);
         return Ok(());
     };
-    let Some((place, _)) = items.iter().find(|(_, register)| item(register) == pivot) else {
+    let Some((place, _)) = items.iter().find(|(_, register)| register.value() == *pivot) else {
         call.reply.number(-1);
         return Ok(());
     };
@@ -167,7 +167,7 @@ fn remove(call: &mut Call<'_>) -> Outcome {
         call.reply.number(0);
         return Ok(());
     };
-    let is_wanted = |(_, register): &(&ListPosition, &Item)| item(register) == wanted;
+    let is_wanted = |(_, register): &(&ListPosition, &Item)| register.value() == *wanted;
     // A negative count removes the last matching items.
     let places: Vec<ListPosition> = if count < 0 {
         items.iter().rev().filter(is_wanted).take(max).map(|(place, _)| place.clone()).collect()
@@ -229,13 +229,13 @@ fn position(call: &mut Call<'_>) -> Outcome {
         Some(0) => usize::MAX,
         Some(count) => count,
     };
-    let all = items.into_iter().flat_map(DotMap::iter).map(|(_, register)| item(register));
+    let all = items.into_iter().flat_map(DotMap::iter).map(|(_, register)| register.value());
     let found: Vec<usize> = if rank > 0 {
-        let found = (0..).zip(all).take(max).filter(|(_, item)| *item == wanted);
+        let found = (0..).zip(all).take(max).filter(|(_, item)| *item == *wanted);
         found.map(|(at, _)| at).skip(skipped).take(wants).collect()
     } else {
         // A negative rank searches from the end, but the answers count from the beginning.
-        let found = (0..len).rev().zip(all.rev()).take(max).filter(|(_, item)| *item == wanted);
+        let found = (0..len).rev().zip(all.rev()).take(max).filter(|(_, item)| *item == *wanted);
         found.map(|(at, _)| at).skip(skipped).take(wants).collect()
     };
     match (count, found.first()) {
@@ -253,7 +253,7 @@ fn move_(call: &mut Call<'_>, ends: [End; 2], deadline: Option<u64>) -> Outcome 
     let (from, to) = (call.args[1], call.args[2]);
     call.db.claim(|db| {
         let next = db.keys.list(from).ok().flatten().and_then(|items| ends[0].of(items));
-        next.map_or(0, |(_, register)| item(register).len())
+        next.map_or(0, |(_, register)| register.value().len())
     })?;
     match (call.db.keys.move_item([from, to], ends)?, deadline) {
         (None, Some(deadline)) if !call.session.is_in_transaction => call.wait(&[from], deadline),
@@ -272,7 +272,7 @@ fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
         if let Some(item) = call.db.keys.pop(key, end, 1)?.unwrap_or_default().first() {
             call.reply.list(2);
             call.reply.key(key);
-            call.reply.bulk(item);
+            call.reply.value(item);
             return Ok(());
         }
     }
@@ -294,7 +294,7 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
         if let Some(taken) = call.db.keys.pop(key, end, count)? {
             call.reply.list(2);
             call.reply.key(key);
-            call.reply.bulks(&taken);
+            call.reply.values(&taken);
             return Ok(());
         }
     }

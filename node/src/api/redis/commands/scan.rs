@@ -9,8 +9,6 @@
 
 mod cursors;
 
-use std::borrow::Cow;
-
 use rejoin::Total;
 use rejoin::kernel::{DotMap, Newtype};
 
@@ -24,7 +22,7 @@ use crate::db::Db;
 use crate::db::request::ShardList;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::decimal::{float, integer, text_of};
-use crate::keyspace::entry::{Blob, Kind};
+use crate::keyspace::entry::{Blob, Kind, Value};
 use crate::keyspace::murmur::murmur;
 use crate::keyspace::sharding::Sharding;
 use crate::keyspace::{Position, after};
@@ -47,7 +45,7 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
     read("hscan", -3, ONE, |call| {
         scan_members(call, |db, key, page| {
-            Ok(page.of(db.keys.hash(key)?, MAX_SMALL_FIELDS, |field| Some(field.read())))
+            Ok(page.of(db.keys.hash(key)?, MAX_SMALL_FIELDS, |field| Some(field.value())))
         })
     }),
     read("zscan", -3, ONE, |call| {
@@ -56,7 +54,9 @@ pub(super) const COMMANDS: &[Command] = &[
             let (mut found, next) =
                 page.of(scores, MAX_SMALL_MEMBERS, |field| Some(text_of(field.score()).into_bytes().into()));
             // Libraries rely on the order in which Redis returns a small sorted set.
-            let score = |text: &Option<Vec<u8>>| text.as_deref().and_then(float).unwrap_or_default();
+            let score = |text: &Option<Value<'_>>| {
+                text.as_ref().and_then(|text| float(text.start())).unwrap_or_default()
+            };
             found.sort_by_cached_key(|(_, text)| Total::new(score(text)));
             Ok((found, next))
         })
@@ -91,7 +91,7 @@ struct Page<'a> {
 }
 
 /// The members of a page, each with its value if it has one; and the next cursor.
-type Found = (Vec<(Blob, Option<Vec<u8>>)>, u64);
+type Found = (Vec<(Blob, Option<Value<'static>>)>, u64);
 
 impl<'a> Page<'a> {
     /// Reads the cursor, which is at a position, and the options after it.
@@ -154,7 +154,7 @@ impl<'a> Page<'a> {
         &mut self,
         members: Option<&DotMap<Blob, S>>,
         max_small: usize,
-        value: impl Fn(&S) -> Option<Cow<'_, [u8]>>,
+        value: impl Fn(&S) -> Option<Value<'_>>,
     ) -> Found {
         let Some(members) = members else { return (Vec::new(), 0) };
         let cursor = self.cursors.follow(self.cursor, self.scope, || after(members, None));
@@ -168,7 +168,7 @@ impl<'a> Page<'a> {
         let mut rest = after(members, cursor.as_ref().map(|cursor| &cursor.last));
         for (member, inner) in rest.by_ref().take(max) {
             if self.wants(member) {
-                found.push((member.clone(), value(inner).map(Cow::into_owned)));
+                found.push((member.clone(), value(inner).map(Value::into_owned)));
             }
             // Members that the pattern excludes count as well, so a page takes a bounded time.
             last = Some(member);
@@ -242,7 +242,7 @@ fn scan_members(call: &mut Call<'_>, find: fn(&Db, &[u8], &mut Page<'_>) -> Outc
     for (member, value) in &found {
         call.reply.bulk(member);
         if let Some(value) = value {
-            call.reply.bulk(value);
+            call.reply.value(value);
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use crate::db::request::ShardList;
 use crate::error::Error;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::decimal::float;
-use crate::keyspace::entry::{Blob, Entry, Field};
+use crate::keyspace::entry::{Blob, Entry, Field, Value};
 use crate::keyspace::sharding::{Sharding, tag_of};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -141,7 +141,7 @@ pub(super) fn stored_size(call: &mut Call<'_>, args: &[&[u8]]) -> usize {
 }
 
 /// Returns the members of a key in its own order, as `DESC` and `LIMIT` select them. The others are not visited.
-fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<Vec<Blob>> {
+fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>, copies: &mut Lease) -> Outcome<Vec<Blob>> {
     let Some(view) = call.view(key) else { return Ok(Vec::new()) };
     // In Redis, a set has an order only if the result must be reproducible.
     let has_order = view.set().is_none() || options.store.is_some() || call.session.script_deadline.is_some();
@@ -155,11 +155,9 @@ fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<Vec<Bl
         set.inner().iter().skip(window.start).take(window.len()).map(|(member, _)| member.clone()).collect()
     } else if let Some(list) = view.list() {
         let window = window(list.len());
-        list.iter()
-            .skip(window.start)
-            .take(window.len())
-            .filter_map(|(_, item)| item.get().cloned())
-            .collect()
+        let items = list.iter().skip(window.start).take(window.len()).map(|(_, item)| item.value());
+        copies.add(items.clone().filter(Value::is_chunked).map(|item| item.len()).sum())?;
+        items.map(Value::into_blob).collect()
     } else {
         let ranks = view.ranked().ok_or(Error::WrongType)?.ranks();
         ranks.rows(window(ranks.len())).map(|(_, member)| member.clone()).collect()
@@ -175,11 +173,11 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
     let database = Database::of(key);
     // A pattern without a star names the same key for all members. Redis then keeps their order.
     let is_sorted = options.by.is_none_or(|by| by.contains(&b'*'));
-    let members =
-        if is_sorted { members(call, key, &Options::default()) } else { members(call, key, options) }?;
+    let (all, mut copies) = (Options::default(), Lease::default());
+    let members = members(call, key, if is_sorted { &all } else { options }, &mut copies)?;
     let mut order: Vec<usize> = (0..members.len()).collect();
     if is_sorted {
-        let (mut weights, mut copies) = (Vec::with_capacity(members.len()), Lease::default());
+        let mut weights = Vec::with_capacity(members.len());
         for member in &members {
             let weight = look_up(call, database, options.by.unwrap_or(b"#"), member);
             // A packed value and a text with changed pages are read as copies, and many members can name the same one.

@@ -12,7 +12,7 @@ use super::{
     wrong_number,
 };
 use crate::api::redis::reply::Reply;
-use crate::keyspace::entry::stream::{Id, Mark, Stream, StreamEntry};
+use crate::keyspace::entry::stream::{Fields, Id, Mark, Stream, StreamEntry};
 use crate::keyspace::members::NodeId;
 use crate::keyspace::trim::Trimmed;
 
@@ -107,8 +107,9 @@ impl Reply {
         self.list(2);
         self.id(entry.id);
         let body = entry.body.peek();
-        self.list(body.fields().count());
-        body.fields().for_each(|text| self.bulk(text));
+        let block = body.block().into_bytes();
+        self.list(Fields(&block).count());
+        Fields(&block).for_each(|text| self.bulk(text));
     }
 
     fn entries<'a>(&mut self, entries: impl Iterator<Item = StreamEntry<'a>>) {
@@ -255,10 +256,11 @@ impl Options {
         // The second entry stands for all. Redis leaves out its names if they are those of the first one.
         let mut entries = stream.iter().map(|entry| entry.body.peek());
         let bodies = [(); 2].map(|()| entries.next().unwrap_or_default());
-        let [first, second] = bodies.each_ref().map(|body| body.fields());
+        let blocks = bodies.each_ref().map(|body| body.block());
+        let [first, second] = blocks.each_ref().map(|block| Fields(block.start()));
         let has_same_names = first.step_by(2).eq(second.step_by(2));
         let texts = second.skip(has_same_names.into()).step_by(1 + usize::from(has_same_names));
-        let block = block_of(size_in_redis(texts));
+        let block = block_of(if blocks[1].is_chunked() { blocks[1].len() } else { size_in_redis(texts) });
         let gone = (stream.added() as usize).saturating_sub(stream.len());
         if count == stream.len() { count } else { count.saturating_sub(gone.saturating_add(count) % block) }
     }

@@ -1,23 +1,29 @@
 //! The fields of an entry of a stream, in one block: each name and each value follows its length (LEB128).
 
+use rejoin::Edit;
 use rejoin::codec::Pack;
 use rejoin::kernel::{Dots, Newtype};
 use rejoin::observe::{Comparison, Diff, Observe};
 
 use crate::keyspace::blob::{Blob, MIN_SHARED_BYTES};
+use crate::keyspace::entry::Value;
 
 /// The block of an entry. It has several only if nodes have copied its stream concurrently.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Body(Dots<Blob>);
 
 impl Body {
-    pub(crate) fn fields(&self) -> Fields<'_> {
-        Fields(self.block())
+    /// Returns the block with the [`Fields`].
+    #[inline]
+    pub(crate) fn block(&self) -> Value<'_> {
+        Value::latest(self.0.values().map(|bytes| ((), bytes))).map(|((), block)| block).unwrap_or_default()
     }
 
-    pub(super) fn block(&self) -> &Blob {
-        static EMPTY: Blob = Blob::EMPTY;
-        self.0.values().next().unwrap_or(&EMPTY)
+    #[inline]
+    pub(crate) fn set(mut body: Edit<'_, Body>, block: Blob) {
+        let (first, rest) = Value::from(block).into_facts();
+        body.inner().write(first);
+        rest.for_each(|chunk| body.inner().add(chunk));
     }
 }
 
@@ -53,7 +59,7 @@ impl Observe for Body {
 
 /// The remaining names and values, alternating.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Fields<'a>(&'a [u8]);
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl Fields<'_> {
     pub(crate) fn pack<T: AsRef<[u8]>>(texts: &[T]) -> Blob {

@@ -96,10 +96,11 @@ fn write_block(out: &mut Vec<u8>, entries: &[StreamEntry<'_>]) {
     [entries.len() as u64, 0, 0, 0].into_iter().for_each(|number| block.number(number));
     for StreamEntry { id, body, .. } in entries {
         let body = body.peek();
-        let pairs = body.fields().count() / 2;
+        let bytes = body.block().into_bytes();
+        let pairs = Fields(&bytes).count() / 2;
         let head = [0, id.ms - base.ms, id.seq.wrapping_sub(base.seq), pairs as u64];
         head.into_iter().for_each(|number| block.number(number));
-        body.fields().take(2 * pairs).for_each(|text| block.text(text));
+        Fields(&bytes).take(2 * pairs).for_each(|text| block.text(text));
         block.number((2 * pairs + head.len()) as u64);
     }
     put(out, &u128::from(base).to_be_bytes());
