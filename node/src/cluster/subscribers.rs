@@ -6,6 +6,7 @@
 //!
 //! On the strong port, the reports travel through the log. There a node also receives its own.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -41,7 +42,12 @@ pub(super) struct Subscribers {
     /// The nodes that this one is about to ask.
     wanted: Vec<NodeId>,
     others: BTreeMap<NodeId, Other>,
+    /// The number of patterns for each group of nodes that has them. `PUBSUB NUMPAT` counts a common one once.
+    patterns: BTreeMap<Holders, usize>,
 }
+
+/// Whether this node has subscribers of a pattern, and the other nodes that have.
+type Holders = (bool, Vec<NodeId>);
 
 #[derive(Clone, Default)]
 struct Other {
@@ -56,15 +62,53 @@ struct Other {
 impl Subscribers {
     fn set(&mut self, topic: Topic, count: u32) {
         self.unreported.insert(topic.clone());
+        self.set_count(None, topic, count);
+    }
+
+    /// Records a count of another node, or of this one.
+    fn set_count(&mut self, node: Option<NodeId>, topic: Topic, count: u32) {
+        if let Some(Entry::Occupied(mut len)) = self.holders(&topic).map(|before| self.patterns.entry(before))
+        {
+            *len.get_mut() -= 1;
+            if *len.get() == 0 {
+                len.remove();
+            }
+        }
+        let counts = node.map_or(&mut self.own, |node| &mut self.others.entry(node).or_default().counts);
         if count == 0 {
-            self.own.remove(&topic)
+            counts.remove(&topic)
         } else {
-            self.own.insert(topic, count)
+            counts.insert(topic.clone(), count)
         };
+        if let Some(after) = self.holders(&topic) {
+            *self.patterns.entry(after).or_default() += 1;
+        }
+    }
+
+    /// Returns `None` unless the topic is a pattern of another node.
+    fn holders(&self, topic: &Topic) -> Option<Holders> {
+        let others = self
+            .others
+            .iter()
+            .filter(|(_, other)| topic.0 == Subscription::Pattern && other.counts.contains_key(topic));
+        let others: Vec<NodeId> = others.map(|(node, _)| *node).collect();
+        (!others.is_empty()).then(|| (self.own.contains_key(topic), others))
+    }
+
+    fn forget(&mut self, node: NodeId) {
+        self.others.remove(&node);
+        for ((is_own, mut others), len) in std::mem::take(&mut self.patterns) {
+            others.retain(|other| *other != node);
+            if !others.is_empty() {
+                *self.patterns.entry((is_own, others)).or_default() += len;
+            }
+        }
     }
 
     fn forget_silent(&mut self, now: u64) {
-        self.others.retain(|_, other| now < other.reported_at + TIMEOUT);
+        while let Some((node, _)) = self.others.iter().find(|(_, other)| now >= other.reported_at + TIMEOUT) {
+            self.forget(*node);
+        }
     }
 
     fn next_resent(&mut self) -> Option<Topic> {
@@ -98,19 +142,13 @@ impl Subscribers {
     fn handle_report(&mut self, own: NodeId, (node, number, counts, wanted): SubscriberCounts, now: u64) {
         self.is_wanted |= wanted.contains(&own);
         self.forget_silent(now);
-        let other = self.others.entry(node).or_default();
         if number == 0 {
-            *other = Other::default();
+            self.forget(node);
         }
+        counts.into_iter().for_each(|(count, topic)| self.set_count(Some(node), topic, count));
+        let other = self.others.entry(node).or_default();
         other.is_incomplete |= number != other.next;
         (other.next, other.reported_at) = (number.wrapping_add(1), now);
-        for (count, topic) in counts {
-            if count == 0 {
-                other.counts.remove(&topic)
-            } else {
-                other.counts.insert(topic, count)
-            };
-        }
         if other.is_incomplete && now >= other.ask_at {
             other.ask_at = now + HEARTBEAT;
             self.wanted.push(node);
@@ -147,15 +185,24 @@ impl Cluster {
         })
     }
 
+    /// Returns the number of patterns that have subscribers only on other nodes.
+    pub(crate) fn other_patterns(&self) -> usize {
+        let is_reached = |nodes: &[NodeId]| self.reached().any(|(node, _)| nodes.contains(node));
+        let groups = self.subscribers.patterns.iter();
+        groups.filter(|((is_own, nodes), _)| !is_own && is_reached(nodes)).map(|(_, len)| len).sum()
+    }
+
     fn other_counts(&self) -> impl Iterator<Item = &BTreeMap<Topic, u32>> {
+        self.reached().map(|(_, other)| &other.counts)
+    }
+
+    fn reached(&self) -> impl Iterator<Item = (&NodeId, &Other)> {
         let is_reached = |id: NodeId| match self.subscribers.raft_id {
             Some(own) => id != own,
             None => self.has_jetstream() || self.peers.iter().any(|peer| peer.id == id),
         };
         let others = self.subscribers.others.iter();
-        others
-            .filter(move |(id, other)| self.uptime < other.reported_at + TIMEOUT && is_reached(**id))
-            .map(|(_, other)| &other.counts)
+        others.filter(move |(id, other)| self.uptime < other.reported_at + TIMEOUT && is_reached(**id))
     }
 
     /// Queues the reports of this iteration as [broadcasts](Self::broadcasts).
@@ -190,6 +237,10 @@ impl Cluster {
     /// Takes the counts of the committed keys into a draft. It has no clients, so all nodes are others.
     pub(crate) fn fork_subscribers(&mut self, committed: &Cluster) {
         self.subscribers.others = committed.subscribers.others.clone();
+        self.subscribers.patterns.clear();
+        for ((_, others), len) in &committed.subscribers.patterns {
+            *self.subscribers.patterns.entry((false, others.clone())).or_default() += len;
+        }
         self.subscribers.raft_id = Some(NodeId::random());
     }
 }
@@ -197,6 +248,28 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_groups_count_each_pattern_of_other_nodes_once() {
+        let (mut node, mut random) = (Subscribers::default(), fastrand::Rng::with_seed(1));
+        for now in (0..500_000).step_by(500) {
+            let kind = [Subscription::Channel, Subscription::Pattern][random.usize(..2)];
+            let (topic, count) = ((kind, vec![random.u8(..5)].into()), random.u32(..3));
+            match random.u64(..4) {
+                0 => node.set(topic, count),
+                id => node.handle_report(
+                    NodeId(0),
+                    (NodeId(id), random.u64(..20), vec![(count, topic)], vec![]),
+                    now,
+                ),
+            }
+            let mut expected = BTreeMap::new();
+            for holders in (0..5).filter_map(|n| node.holders(&(Subscription::Pattern, vec![n].into()))) {
+                *expected.entry(holders).or_default() += 1;
+            }
+            assert_eq!(node.patterns, expected);
+        }
+    }
 
     #[test]
     fn the_counts_of_another_node_are_repaired_after_lost_reports() {

@@ -32,10 +32,15 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
     }
     expect(&mut client, "PUBSUB NUMSUB news own", "news 3 own 0");
     expect(&mut client, "PUBSUB SHARDCHANNELS", "own");
+    listeners[0].ask("PSUBSCRIBE both:*");
+    listeners[1].ask("PSUBSCRIBE both:*");
+    listeners[2].ask("PSUBSCRIBE there:*");
     drop(early);
     expect(&mut client, "PUBSUB NUMSUB news", "news 2");
+    expect(&mut client, "PUBSUB NUMPAT", "2");
     drop(there);
     expect(&mut client, "PUBSUB NUMSUB news", "news 1");
+    expect(&mut client, "PUBSUB NUMPAT", "1");
 }
 
 #[test]

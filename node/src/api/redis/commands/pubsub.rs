@@ -262,12 +262,7 @@ fn pubsub(call: &mut Call<'_>) -> Outcome {
                 call.reply.number(own + call.db.cluster.other_subscribers(kind.kind, channel));
             }
         }
-        ("numpat", [])
-            if call.db.cluster.other_subscriptions(PATTERNS.kind, Blob::EMPTY).next().is_none() =>
-        {
-            call.reply.number(call.db.pubsub.patterns.len());
-        }
-        ("numpat", []) => call.reply.number(subscribed(call.db, &PATTERNS).len()),
+        ("numpat", []) => call.reply.number(call.db.pubsub.patterns.len() + call.db.cluster.other_patterns()),
         _ => return no_subcommand(call),
     }
     Ok(())
