@@ -27,6 +27,7 @@ return {redis.error_reply('one'), redis.error_reply('-TWO words'), {ok='a\r\n+b'
 math.randomseed(7) return {math.random(1000), math.random(5, 9)} => [:267 :8]
 return cjson.encode({1e100, 1/3, 2^53, 1e-5, '/\127\1"\n', {}, cjson.null, {[3]=true}, {k=false}}) => [1e+100,0.33333333333333,9.007199254741e+15,1e-05,"\/\u007f\u0001\"\n",{},null,[null,null,true],{"k":false}]
 return cjson.encode(cjson.decode(' {"a": [0x10, -1.5e1, "\\u00e9\\ud83d\\ude00\\t", null, []]} ')) => {"a":[16,-15,"é😀\t",null,{}]}
+return cjson.encode({[1700000000000]=1}) => {"1700000000000":1}
 return cjson.decode('"\255"'):byte() => :255
 return cjson.decode('[1,]') => user_script:1: Expected value but found T_ARR_END at character 4
 return cjson.decode('{"a" 1}') => Expected colon but found T_NUMBER at character 6

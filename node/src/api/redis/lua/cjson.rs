@@ -119,7 +119,8 @@ impl Encoder<'_> {
     fn length(&self, table: &Table) -> Result<usize> {
         let (mut len, mut count) = (0, 0_usize);
         for pair in table.pairs::<Value, bool>() {
-            let Some(at) = position(&pair?.0) else { return Ok(0) };
+            // As in Redis, a key beyond an `int` makes an object. Scripts use timestamps as keys.
+            let Some(at) = position(&pair?.0).filter(|at| i32::try_from(*at).is_ok()) else { return Ok(0) };
             (len, count) = (len.max(at), count + 1);
         }
         let ratio = SPARSE_RATIO.get(self.lua);
