@@ -139,6 +139,11 @@ impl Cluster {
         self.identity.id
     }
 
+    /// Returns the id of this node's log in each stream. The entries of one log must arrive in the order of their ids.
+    pub(crate) fn stream_writer(&self) -> NodeId {
+        self.identity.stream_writer.unwrap_or(self.id())
+    }
+
     pub(crate) fn member_state(&self) -> MemberState {
         self.term.member_state()
     }

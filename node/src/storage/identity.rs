@@ -33,6 +33,8 @@ pub(crate) struct Identity {
     pub(crate) id: NodeId,
     /// The node whose directory was copied for this one.
     pub(crate) original: Option<NodeId>,
+    /// The id under which it adds to streams, once it has started from a copy. It may lack its own latest entries then.
+    pub(crate) stream_writer: Option<NodeId>,
     /// True if the node has had another address.
     pub(crate) has_moved: bool,
     /// The replica ids under which the node has written since it has started from a copy or from nothing;
@@ -122,6 +124,8 @@ impl Identity {
             .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
         let same = stored.as_ref().filter(|stored| stored.place == place && is_unchanged);
         let copy_writers = same.map_or(Some(BTreeSet::new()), |same| same.copy_writers.clone());
+        let is_copy = stored.as_ref().is_some_and(|stored| stored.id == id);
+        let stream_writer = same.map_or_else(|| is_copy.then(NodeId::random), |same| same.stream_writer);
         let has_had_members = stored.as_ref().is_some_and(|stored| stored.has_had_members);
         let identity = Identity {
             id,
@@ -132,6 +136,7 @@ impl Identity {
             has_read_engine: stored.as_ref().is_some_and(|stored| stored.has_read_engine),
             fork: stored.as_ref().and_then(|stored| stored.fork.clone()),
             original,
+            stream_writer,
             has_moved,
             copy_writers,
             directory: None,

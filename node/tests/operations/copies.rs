@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::common::{Data, Node, free_ports, url};
-use super::nodes::{rejoin, run};
+use super::nodes::{rejoin, run, until, with_redis};
 
 /// Adds to the bounded counter `tea`. Returns true if that was done.
 fn add(node: &Node, units: i64) -> bool {
@@ -269,4 +269,32 @@ fn a_shard_above_256_mib_reaches_a_new_node() {
     two.expect("/health/ready", "ok");
     assert!(two.get("/metrics").contains("rejoin_keys 280\n"));
     assert!(two.ask_bytes("GET", "/v1/keys/279", "", b"").2 == file);
+}
+
+#[test]
+fn a_group_delivers_the_entries_that_an_older_copy_has_forgotten() {
+    let (data, [a, b, first, second]) = (Data::new("older-stream"), free_ports());
+    let (directory, old) = (data.at(&a.to_string()), data.at("old"));
+    let (two, _) = with_redis(&data, b, second, &[a]);
+    let (one, mut client) = with_redis(&data, a, first, &[b]);
+    client.ask("XGROUP CREATE jobs g 0 MKSTREAM");
+    drop(one);
+    copy(&directory, &old);
+    let (one, mut client) = with_redis(&data, a, first, &[b]);
+    client.ask("XADD jobs 1 job forgotten");
+    until(|| (client.ask("WAIT 1 100") == "1").then_some(()));
+    drop((one, two));
+    fs::remove_dir_all(&directory).unwrap();
+    fs::rename(&old, &directory).unwrap();
+
+    let (one, mut client) = with_redis(&data, a, first, &[b]);
+    client.ask("XADD jobs 1 job same");
+    // The new writer outlasts a restart.
+    drop(one);
+    let (_one, mut client) = with_redis(&data, a, first, &[b]);
+    client.ask("XADD jobs 2 job later");
+    assert!(client.ask("XREADGROUP GROUP g worker STREAMS jobs >").contains("later"));
+    let _two = with_redis(&data, b, second, &[a]);
+    until(|| (client.ask("XLEN jobs") == "3").then_some(()));
+    assert_eq!(client.ask("XREADGROUP GROUP g worker STREAMS jobs >"), "jobs 1-0 job forgotten");
 }

@@ -401,7 +401,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         _ => deadline(call, call.args[2], unit, true)?,
     };
     let mut lease = Lease::default();
-    let mut value = parse(call.args[3], call.db.cluster.id(), &mut lease)?;
+    let mut value = parse(call.args[3], call.db.cluster.stream_writer(), &mut lease)?;
     if let Value::Stream(contents) = &mut value {
         stream::subtract_lag(contents, call.db.keys.lag());
     }

@@ -301,7 +301,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
         call.reply.null();
         return Ok(());
     }
-    let (last, writer) = (stream.map_or(Id::MIN, Stream::last_id), call.db.cluster.id());
+    let (last, writer) = (stream.map_or(Id::MIN, Stream::last_id), call.db.cluster.stream_writer());
     let node = Some(writer).filter(|_| !call.db.cluster.is_alone(&call.db.keys));
     let exhausted = "ERR The stream has exhausted the last possible ID, unable to add more items";
     let id = match wanted {
@@ -362,7 +362,12 @@ fn set_id(call: &mut Call<'_>) -> Outcome {
         );
     }
     let head = Mark { id: last, count: Some(added.unwrap_or(stream.added())) };
-    call.db.keys.set_head(key, call.db.cluster.id(), head, Some(max_deleted).filter(|id| *id != Id::MIN));
+    call.db.keys.set_head(
+        key,
+        call.db.cluster.stream_writer(),
+        head,
+        Some(max_deleted).filter(|id| *id != Id::MIN),
+    );
     call.reply.ok();
     Ok(())
 }

@@ -99,7 +99,7 @@ pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
             if group.is_some() {
                 return Err("BUSYGROUP Consumer Group name already exists".into());
             }
-            call.db.keys.create_group(key, call.db.cluster.id(), name, Mark { id, count });
+            call.db.keys.create_group(key, call.db.cluster.stream_writer(), name, Mark { id, count });
             call.reply.ok();
         }
         ("destroy", None) => call.reply.flag(false),

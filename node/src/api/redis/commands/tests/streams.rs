@@ -49,6 +49,18 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
     (PENDING, ["XCLAIM s g y 0 1", "XCLAIM s g z 0 1"], "XPENDING s g", "2 1-0 1-0 y 1 z 1"),
     ("XADD s 1 f a", ["XGROUP CREATE s g 0", "XGROUP CREATE s g 1"], READ_X, "s 1-0 f a"),
     ("XADD s 1 f a", ["XGROUP CREATE s g 1", "XGROUP CREATE s g 0"], READ_X, "s 1-0 f a"),
+    (
+        "XADD s 1 f a",
+        ["XGROUP CREATE s g 1; XADD s 2 f b; XREADGROUP GROUP g x STREAMS s >", "XGROUP CREATE s g 0"],
+        READ_Y,
+        "s 1-0 f a 2-0 f b",
+    ),
+    (
+        "XADD s 1 f a",
+        ["XGROUP CREATE s g 0; XREADGROUP GROUP g x STREAMS s >", "XGROUP CREATE s g 0"],
+        READ_Y,
+        "*-1",
+    ),
     (UNREAD, ["XGROUP SETID s g 0", READ_X], READ_Y, "*-1"),
     (UNREAD, ["XGROUP DESTROY s g", READ_X], "XINFO GROUPS s", ""),
     (
