@@ -1,7 +1,7 @@
 //! Backups: the state of every shard, the bounded counters, the chunks and the documents, without the identity of the node.
 //!
 //! ```text
-//! rejoin backup 4 of 1 shards\n
+//! rejoin backup 5 of 1 shards\n
 //! for each shard, the parts of its state
 //! the same for the replica of the cluster, of which only the bounded counters are restored
 //! the head and the state of the strong keyspace, if the first line continues with "and strong keys"
@@ -34,7 +34,7 @@ use crate::keyspace::entry::Keys;
 use crate::keyspace::objects::named_chunks;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-const HEAD: &str = "rejoin backup 4";
+const HEAD: &str = "rejoin backup 5";
 const AND_STRONG: &str = " and strong keys";
 const AND_CHUNKS: &str = " and chunks";
 const AND_DOCUMENTS: &str = " and documents";

@@ -180,7 +180,7 @@ fn errors_of_backups_name_what_is_wrong_and_change_nothing() {
     let (place, [port]) = (Data::new("errors"), free_ports());
     let file = place.at("a.backup");
     fs::write(&file, "an older backup").unwrap();
-    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 4 of 16 shards\n\x05\0\0");
+    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 5 of 16 shards\n\x05\0\0");
     for (args, says) in [
         (&["backup", &url(port), &file][..], "no node is running there"),
         (&["backup", &url(other), &file], "incomplete"),
