@@ -142,8 +142,11 @@ impl Reply {
 
     #[inline]
     pub(super) fn value(&mut self, value: &Value<'_>) {
+        if let Some(bytes) = value.whole() {
+            return self.bulk(bytes);
+        }
         self.head(b'$', value.len());
-        value.chunks().for_each(|chunk| self.put(chunk));
+        value.chunks().iter().for_each(|chunk| self.put(chunk));
         self.end();
     }
 

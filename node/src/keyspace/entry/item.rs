@@ -72,7 +72,7 @@ impl Item {
     fn write(mut item: Edit<'_, Item>, time: u64, value: Value<'_>) {
         let (first, rest) = value.into_facts();
         item.inner().write(Written::new(time, first));
-        rest.for_each(|chunk| item.inner().add(Written::new(time, chunk)));
+        rest.into_iter().for_each(|chunk| item.inner().add(Written::new(time, chunk)));
     }
 }
 
@@ -102,7 +102,7 @@ impl Observe for Item {
 
 impl Element for Written {
     fn shape(shape: &mut Shape) {
-        shape.name("Item");
+        shape.name("ChunkedItem");
     }
 
     fn write(&self, out: &mut Output<'_>) {

@@ -10,15 +10,16 @@
 //! them, so they have consecutive dots and are removed together. Small values need no mark, and no memory for one.
 
 use std::borrow::Cow;
+use std::slice;
 
 use super::Blob;
 use super::chunks::CHUNK_BYTES;
 
 /// A value as readers see it. Its length and its chunks can be read without a copy.
-#[derive(Default)]
-pub(crate) struct Value<'a> {
-    full: Vec<Blob>,
-    last: Cow<'a, Blob>,
+pub(crate) enum Value<'a> {
+    Borrowed(&'a Blob),
+    Owned(Blob),
+    Chunked(Vec<Blob>),
 }
 
 impl<'a> Value<'a> {
@@ -27,68 +28,87 @@ impl<'a> Value<'a> {
     pub(super) fn latest<T: Ord>(
         mut facts: impl ExactSizeIterator<Item = (T, &'a Blob)>,
     ) -> Option<(T, Self)> {
-        let value = |full, last| Value { full, last: Cow::Borrowed(last) };
-        if facts.len() == 1 {
-            return facts.next().map(|(time, bytes)| (time, value(Vec::new(), bytes)));
+        if facts.len() > 1 {
+            return Value::latest_of_several(facts);
         }
-        let (mut full, mut latest) = (Vec::new(), None);
-        for (time, bytes) in facts {
-            if bytes.len() == CHUNK_BYTES {
-                full.push(bytes.clone());
-            } else if latest.as_ref().is_none_or(|(other, _)| time >= *other) {
-                latest = Some((time, value(std::mem::take(&mut full), bytes)));
-            } else {
-                full.clear();
+        facts.next().map(|(time, bytes)| (time, Value::Borrowed(bytes)))
+    }
+
+    #[cold]
+    fn latest_of_several<T: Ord>(facts: impl Iterator<Item = (T, &'a Blob)>) -> Option<(T, Self)> {
+        let mut full = Vec::new();
+        let values = facts.filter_map(|(time, bytes)| {
+            if full.is_empty() && bytes.len() != CHUNK_BYTES {
+                return Some((time, Value::Borrowed(bytes)));
             }
+            full.push(bytes.clone());
+            (bytes.len() != CHUNK_BYTES).then(|| (time, Value::Chunked(std::mem::take(&mut full))))
+        });
+        values.max_by(|(one, _), (other, _)| one.cmp(other))
+    }
+
+    /// Returns the bytes, unless they are in several chunks.
+    #[inline]
+    pub(crate) fn whole(&self) -> Option<&[u8]> {
+        match self {
+            Value::Borrowed(bytes) => Some(bytes),
+            Value::Owned(bytes) => Some(bytes),
+            Value::Chunked(_) => None,
         }
-        latest
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.full.len() * CHUNK_BYTES + self.last.len()
-    }
-
-    pub(crate) fn is_chunked(&self) -> bool {
-        !self.full.is_empty()
-    }
-
-    pub(crate) fn chunks(&self) -> impl Iterator<Item = &Blob> {
-        self.full.iter().chain([&*self.last])
+    pub(crate) fn chunks(&self) -> &[Blob] {
+        match self {
+            Value::Borrowed(bytes) => slice::from_ref(bytes),
+            Value::Owned(bytes) => slice::from_ref(bytes),
+            Value::Chunked(chunks) => chunks,
+        }
     }
 
     /// Returns the first chunk. That is all of a number.
+    #[inline]
     pub(crate) fn start(&self) -> &[u8] {
-        self.full.first().map_or(&*self.last, |chunk| chunk)
+        &self.chunks()[0]
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.chunks().iter().map(|chunk| chunk.len()).sum()
     }
 
     /// Returns all bytes. They are copied if there are several chunks.
+    #[inline]
     pub(crate) fn into_bytes(self) -> Cow<'a, [u8]> {
-        match self.last {
-            Cow::Borrowed(bytes) if !self.is_chunked() => Cow::Borrowed(bytes),
-            _ => self.concat().into(),
-        }
+        if let Value::Borrowed(bytes) = self { Cow::Borrowed(bytes) } else { self.chunks().concat().into() }
     }
 
     pub(crate) fn into_blob(self) -> Blob {
-        if self.is_chunked() { self.concat().into() } else { self.last.into_owned() }
+        if let [bytes] = self.chunks() { bytes.clone() } else { self.chunks().concat().into() }
     }
 
     /// Returns the value with shares in its chunks.
+    #[inline]
     pub(crate) fn into_owned(self) -> Value<'static> {
-        Value { full: self.full, last: Cow::Owned(self.last.into_owned()) }
+        match self {
+            Value::Borrowed(bytes) => Value::Owned(bytes.clone()),
+            Value::Owned(bytes) => Value::Owned(bytes),
+            Value::Chunked(chunks) => Value::Chunked(chunks),
+        }
     }
 
     /// Returns the first chunk, which replaces the facts of a register, and the chunks to add beside it.
     #[inline]
-    pub(super) fn into_facts(self) -> (Blob, impl Iterator<Item = Blob>) {
-        let mut chunks = self.full.into_iter().chain([self.last.into_owned()]);
-        (chunks.next().unwrap_or_default(), chunks)
+    pub(super) fn into_facts(self) -> (Blob, Vec<Blob>) {
+        match self {
+            Value::Borrowed(bytes) => (bytes.clone(), Vec::new()),
+            Value::Owned(bytes) => (bytes, Vec::new()),
+            Value::Chunked(mut chunks) => (chunks.remove(0), chunks),
+        }
     }
+}
 
-    fn concat(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.len());
-        self.chunks().for_each(|chunk| bytes.extend_from_slice(chunk));
-        bytes
+impl Default for Value<'_> {
+    fn default() -> Self {
+        Value::Owned(Blob::EMPTY)
     }
 }
 
@@ -96,22 +116,24 @@ impl<T: Into<Blob>> From<T> for Value<'_> {
     #[inline]
     fn from(bytes: T) -> Self {
         let bytes: Blob = bytes.into();
-        if bytes.len() < CHUNK_BYTES {
-            return Value { full: Vec::new(), last: Cow::Owned(bytes) };
-        }
-        let chunk =
-            |index: usize| bytes.part(index * CHUNK_BYTES..bytes.len().min((index + 1) * CHUNK_BYTES));
-        let count = bytes.len() / CHUNK_BYTES;
-        Value { full: (0..count).map(chunk).collect(), last: Cow::Owned(chunk(count)) }
+        if bytes.len() < CHUNK_BYTES { Value::Owned(bytes) } else { Value::Chunked(split(&bytes)) }
     }
 }
 
 impl PartialEq<[u8]> for Value<'_> {
     #[inline]
     fn eq(&self, bytes: &[u8]) -> bool {
-        let Some((full, last)) = bytes.split_at_checked(self.full.len() * CHUNK_BYTES) else { return false };
-        **self.last == *last && self.full.iter().map(|chunk| &chunk[..]).eq(full.chunks(CHUNK_BYTES))
+        let mut parts = self.chunks().iter().zip(bytes.chunks(CHUNK_BYTES));
+        self.len() == bytes.len() && parts.all(|(chunk, part)| **chunk == *part)
     }
+}
+
+#[cold]
+fn split(bytes: &Blob) -> Vec<Blob> {
+    (0..=bytes.len())
+        .step_by(CHUNK_BYTES)
+        .map(|at| bytes.part(at..bytes.len().min(at + CHUNK_BYTES)))
+        .collect()
 }
 
 #[cfg(test)]

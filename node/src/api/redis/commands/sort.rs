@@ -156,7 +156,7 @@ fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>, copies: &mut Leas
     } else if let Some(list) = view.list() {
         let window = window(list.len());
         let items = list.iter().skip(window.start).take(window.len()).map(|(_, item)| item.value());
-        copies.add(items.clone().filter(Value::is_chunked).map(|item| item.len()).sum())?;
+        copies.add(items.clone().filter(|item| item.whole().is_none()).map(|item| item.len()).sum())?;
         items.map(Value::into_blob).collect()
     } else {
         let ranks = view.ranked().ok_or(Error::WrongType)?.ranks();

@@ -260,7 +260,8 @@ impl Options {
         let [first, second] = blocks.each_ref().map(|block| Fields(block.start()));
         let has_same_names = first.step_by(2).eq(second.step_by(2));
         let texts = second.skip(has_same_names.into()).step_by(1 + usize::from(has_same_names));
-        let block = block_of(if blocks[1].is_chunked() { blocks[1].len() } else { size_in_redis(texts) });
+        let block =
+            block_of(if blocks[1].whole().is_none() { blocks[1].len() } else { size_in_redis(texts) });
         let gone = (stream.added() as usize).saturating_sub(stream.len());
         if count == stream.len() { count } else { count.saturating_sub(gone.saturating_add(count) % block) }
     }

@@ -23,7 +23,7 @@ impl Body {
     pub(crate) fn set(mut body: Edit<'_, Body>, block: Blob) {
         let (first, rest) = Value::from(block).into_facts();
         body.inner().write(first);
-        rest.for_each(|chunk| body.inner().add(chunk));
+        rest.into_iter().for_each(|chunk| body.inner().add(chunk));
     }
 }
 
