@@ -208,3 +208,20 @@ fn an_older_copy_holds_only_the_requests_for_the_database_of_a_counter() {
     }
     assert!(would_reset(&sides[1].db, second, &[b"FLUSHDB"]));
 }
+
+#[test]
+fn a_large_write_that_was_missed_comes_by_a_transfer() {
+    for (len, is_transferred) in [(1 << 20, false), (9 << 20, true)] {
+        let (mut sides, old_ends) = pair();
+        sides[0].db.keys.set_string(b"small", StringValue::new(&b"x"[..], NEVER));
+        (0..30).for_each(|_| turn(&mut sides, &old_ends));
+        (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
+        sides[0].db.keys.set_fields(b"large", &[[b"field", &vec![7; len]]]).unwrap();
+        (0..30).for_each(|_| sides[0].iterate());
+        let version = sides[1].db.keys.replica(0).version();
+        assert_eq!(sides[0].db.keys.replica(0).reaches(version), !is_transferred);
+        let ends = ends(&mut sides);
+        (0..3).for_each(|_| exchange(&mut sides, &ends));
+        assert_eq!(sides[1].db.keys.field(b"large", b"field").unwrap().unwrap().len(), len);
+    }
+}
