@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{self, Excluded, Unbounded};
 use std::ops::Range;
 
+use rejoin::codec::Packed;
 use rejoin::kernel::{DotMap, Handle, Newtype};
 use rejoin::{Replica, Version};
 
@@ -670,8 +671,11 @@ impl Keyspace {
         }
         self.signal_all_ready();
         for shard in shards {
-            let all: Vec<Blob> =
-                database.entries(&self.all[shard], None).map(|(key, _)| key.clone()).collect();
+            let all: Vec<Blob> = database
+                .entries(&self.all[shard], None)
+                .filter(|(_, entry)| !is_tombstone(entry))
+                .map(|(key, _)| key.clone())
+                .collect();
             if all.is_empty() {
                 continue;
             }
@@ -736,7 +740,7 @@ impl Keyspace {
             {
                 break;
             }
-            old.extend(is_old(key).then(|| key.clone()));
+            old.extend((is_old(key) && !is_tombstone(entry)).then(|| key.clone()));
             (room, last) = (room - size, Some(key));
         }
         let has_more = database.entries(&self.all[shard], last.or(flush.next.1.as_ref())).next().is_some();
@@ -753,6 +757,12 @@ impl Keyspace {
         }
         self.flushes.is_empty()
     }
+}
+
+/// Returns true if only the deadline of a deleted value is left. Another removal would leave it too.
+fn is_tombstone(entry: &Packed<Entry>) -> bool {
+    let is_bare = |entry: &Entry| entry.more.get().is_none() && entry.view().kind().is_none();
+    !entry.is_packed() && is_bare(entry.get()) && entry.get().view().leaves_tombstone()
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns true if the value expires, and that is recorded beside it.
-    pub(super) fn leaves_tombstone(self) -> bool {
+    pub(crate) fn leaves_tombstone(self) -> bool {
         self.deadlines().any(|deadline| deadline.at != BIRTH) && self.expires_at() != NEVER
     }
 

@@ -17,6 +17,9 @@ use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite_text, set,
 /// The number of intervals by which a token may be longer than the version of its shard.
 const MAX_EXTRA_INTERVALS: usize = 64;
 
+/// The increments of one counter that a read visits for its token. There may be millions while a member is away.
+const MAX_TOKEN_INCREMENTS: usize = 1_000;
+
 /// Returns an event that no node has, and that stands for a token.
 fn digest_of(token: &Version) -> Option<Dot> {
     Dot::new(ReplicaId::from_u128(token.digest()), 1)
@@ -31,7 +34,11 @@ impl Keyspace {
     /// Returns a token that covers a key's value. The events of many pages, members or increments are
     /// scattered, and their own token would be too long for a header. The version of the shard covers them too.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
-        let is_scattered = |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0;
+        let is_scattered = |view: View<'_>| {
+            view.has_pages()
+                || view.written().is_some() && view.len() > 0
+                || view.increments(None).any(|added| added.len() > MAX_TOKEN_INCREMENTS)
+        };
         let (shard, entry) = (self.replica(self.of(key)), self.entry(self.of(key), key));
         if entry.is_some_and(|entry| is_scattered(entry.view())) || self.hidden.contains_key(key) {
             return shard.version().clone();
