@@ -98,8 +98,8 @@ impl Keyspace {
         granularity: Granularity,
         event: &'static str,
     ) {
-        // Without concurrent writes, a short bitmap needs no page.
-        let granularity = if self.is_alone || self.is_sequential { Granularity::Bytes } else { granularity };
+        // Without concurrent writes, a short bitmap needs no page. A node that is alone may be joined by one that creates it too.
+        let granularity = if self.is_sequential { Granularity::Bytes } else { granularity };
         // Equal bits are written too, since they must win over a concurrent write. Redis announces only a change.
         let has_bytes = |old: Text<'_>| patches.iter().all(|(at, new)| old.get(*at..at + new.len()) == *new);
         let watch = self.changes.take_watch(key);

@@ -75,3 +75,14 @@ fn a_change_of_a_string_spares_a_concurrent_collection() {
         assert_eq!(oslo.ask("SMEMBERS k"), "x", "{write}");
     }
 }
+
+#[test]
+fn a_joining_node_spares_the_bits_that_a_node_has_set_alone() {
+    let [mut oslo, mut lima] = [Node::new(), Node::new()];
+    oslo.db.keys.set_alone(true);
+    oslo.run("SETBIT k 0 1; SETBIT k 9 1");
+    lima.db.keys.set_now(oslo.db.keys.now() + 1_000);
+    lima.run("SETBIT k 1 1");
+    oslo.receive(&lima);
+    assert_eq!(oslo.ask("BITCOUNT k"), "3");
+}
