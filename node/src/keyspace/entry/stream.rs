@@ -351,33 +351,22 @@ impl Group {
     }
 
     fn start(&self) -> Mark {
-        self.current(&self.start).map(|(_, start)| start).min().unwrap_or_default()
+        self.current(&self.start).min().unwrap_or_default()
     }
 
     /// Returns the position in each log from which the group has delivered.
     fn positions(&self) -> impl Iterator<Item = (NodeId, Mark)> {
-        self.cursors.iter().filter_map(|(writer, cursor)| Some((*writer, self.reached(cursor).max()?)))
+        self.cursors.iter().filter_map(|(writer, cursor)| Some((*writer, self.current(cursor).max()?)))
     }
 
     /// Returns some concurrent positions, except those in a former group of this name.
-    fn current<'a>(&'a self, marks: &'a MvRegister<(u64, Mark)>) -> impl Iterator<Item = (u64, Mark)> {
-        marks.values().filter(|(creation, _)| self.creations.values().any(|it| it == creation)).copied()
-    }
-
-    /// Returns the positions in a log, except those of a concurrent creation with a later start. It has skipped entries.
-    fn reached<'a>(&'a self, cursor: &'a MvRegister<(u64, Mark)>) -> impl Iterator<Item = Mark> {
-        let has_skipped = |creation: u64| {
-            let starts = self.start.values().filter(|(it, _)| *it == creation);
-            starts.map(|(_, start)| start.id).min() > Some(self.start().id)
-        };
-        let all = self
-            .current(cursor)
-            .filter(move |(creation, _)| self.creations.inner().len() == 1 || !has_skipped(*creation));
-        all.map(|(_, mark)| mark)
+    fn current<'a>(&'a self, marks: &'a MvRegister<(u64, Mark)>) -> impl Iterator<Item = Mark> {
+        let current = marks.values().filter(|(creation, _)| self.creations.values().any(|it| it == creation));
+        current.map(|(_, mark)| *mark)
     }
 
     fn last_delivered_of(&self, writer: NodeId) -> Id {
-        let cursors = self.cursors.get(&writer).into_iter().flat_map(|cursor| self.reached(cursor));
+        let cursors = self.cursors.get(&writer).into_iter().flat_map(|cursor| self.current(cursor));
         cursors.fold(self.start(), Mark::max).id
     }
 }

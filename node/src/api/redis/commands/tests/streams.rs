@@ -53,12 +53,6 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
         "XADD s 1 f a",
         ["XGROUP CREATE s g 1; XADD s 2 f b; XREADGROUP GROUP g x STREAMS s >", "XGROUP CREATE s g 0"],
         READ_Y,
-        "s 1-0 f a 2-0 f b",
-    ),
-    (
-        "XADD s 1 f a",
-        ["XGROUP CREATE s g 0; XREADGROUP GROUP g x STREAMS s >", "XGROUP CREATE s g 0"],
-        READ_Y,
         "*-1",
     ),
     (UNREAD, ["XGROUP SETID s g 0", READ_X], READ_Y, "*-1"),
