@@ -92,8 +92,8 @@ pub(super) struct Links {
     /// The same time and bytes for each of several shards.
     reported_shards: Vec<(u64, u64)>,
     /// The members without a connection, each with the version of this node when that began, and the monotonic time
-    /// until which the log is kept in any case.
-    absent: BTreeMap<NodeId, (Version, u64)>,
+    /// until which the log is kept in any case; `None` if none is kept for it.
+    absent: BTreeMap<NodeId, Option<(Version, u64)>>,
     /// The logged bytes and events at the end of the last iteration.
     logged: Option<[u64; 2]>,
     /// The peers and directions of the running transfers, each with the time of its next line in the log.
@@ -483,10 +483,12 @@ impl Cluster {
         absent.retain(|id, _| self.members.contains_key(id) && !is_connected(id));
         let mut needs_log = false;
         for id in self.members.keys().filter(|id| !is_connected(id)) {
-            let (version, until) = absent
+            let kept = absent
                 .entry(*id)
-                .or_insert_with(|| (replica.version().clone(), self.uptime + RESUME_TIMEOUT));
-            needs_log |= self.uptime < *until || replica.reaches(version);
+                .or_insert_with(|| Some((replica.version().clone(), self.uptime + RESUME_TIMEOUT)));
+            needs_log |= kept
+                .as_ref()
+                .is_some_and(|(version, until)| self.uptime < *until || replica.reaches(version));
         }
         if !needs_log {
             let known = all.values().map(|open| open.links[0].peer_version());
@@ -507,13 +509,13 @@ impl Cluster {
         if is_large && !keys.has_transfer(false) {
             let absent =
                 self.members.keys().filter(|id| self.links.all.values().all(|open| open.peer.id != **id));
-            self.links.absent = absent.map(|id| (*id, (Version::new(), 0))).collect();
+            self.links.absent = absent.map(|id| (*id, None)).collect();
         }
     }
 
     /// Drops the writes that only the members without a connection lack. Those will need a transfer.
     pub(crate) fn keep_no_log_for_absent(&mut self) {
-        self.links.absent.values_mut().for_each(|kept| *kept = (Version::new(), 0));
+        self.links.absent.values_mut().for_each(|kept| *kept = None);
     }
 
     /// Returns the running transfers of the keys.

@@ -213,8 +213,7 @@ fn an_older_copy_holds_only_the_requests_for_the_database_of_a_counter() {
 fn a_large_write_that_was_missed_comes_by_a_transfer() {
     for (len, is_transferred) in [(1 << 20, false), (9 << 20, true)] {
         let (mut sides, old_ends) = pair();
-        sides[0].db.keys.set_string(b"small", StringValue::new(&b"x"[..], NEVER));
-        (0..30).for_each(|_| turn(&mut sides, &old_ends));
+        exchange(&mut sides, &old_ends);
         (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
         sides[0].db.keys.set_fields(b"large", &[[b"field", &vec![7; len]]]).unwrap();
         (0..30).for_each(|_| sides[0].iterate());
