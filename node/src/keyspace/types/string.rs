@@ -34,11 +34,12 @@ impl Keyspace {
     /// Returns a token that covers a key's value. The events of many pages, members or increments are
     /// scattered, and their own token would be too long for a header. The version of the shard covers them too.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
-        let is_scattered = |view: View<'_>| {
-            view.has_pages()
-                || view.written().is_some() && view.len() > 0
-                || view.increments(None).any(|added| added.len() > MAX_TOKEN_INCREMENTS)
+        // A condition on a strong collection needs the exact token.
+        let is_hot = |view: View<'_>| {
+            !self.is_sequential && view.increments(None).any(|added| added.len() > MAX_TOKEN_INCREMENTS)
         };
+        let is_scattered =
+            |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0 || is_hot(view);
         let (shard, entry) = (self.replica(self.of(key)), self.entry(self.of(key), key));
         if entry.is_some_and(|entry| is_scattered(entry.view())) || self.hidden.contains_key(key) {
             return shard.version().clone();
@@ -121,5 +122,24 @@ impl Keyspace {
         self.begin_rewrite(key);
         self.overwrite(key, |entry| rewrite_text(entry, bytes));
         self.notify(b'$', event, key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn the_token_of_a_hot_field_is_exact_only_for_a_strong_key() {
+        for (mut keys, is_strong) in
+            [(Keyspace::new(Sharding::default()), false), (Keyspace::sequential(), true)]
+        {
+            keys.set_string(b"other", StringValue::new(&b"x"[..], NEVER));
+            (0..=MAX_TOKEN_INCREMENTS).for_each(|_| _ = keys.increment_field(b"hash", b"field", 1));
+            let short = keys.short_token(b"hash");
+            assert!(short.covers(&keys.token(b"hash")));
+            assert_eq!(keys.matches_token(b"hash", &short), is_strong);
+        }
     }
 }
