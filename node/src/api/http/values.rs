@@ -109,9 +109,9 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
         Kind::Stream => object(view.stream()?.iter().map(|entry| {
             // A name may occur several times in an entry, so names and values alternate in an array.
             let id = entry.id.to_string();
-            fits(id.len()).then_some(())?;
             let body = entry.body.peek();
-            Some((id, raw(array(Fields(&body.block().into_bytes()).map(|text| fitting(text, fits)))?)))
+            let block = fits(id.len() + body.block().len()).then(|| body.block().into_bytes())?;
+            Some((id, raw(array(Fields(&block).map(|text| fitting_escapes(text, fits)))?)))
         })),
         Kind::Sorted => object(
             view.sorted()?
@@ -124,17 +124,21 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
 /// Returns a text if its JSON fits. Bytes that are not UTF-8 are replaced.
 pub(super) fn fitting<'a>(text: &'a [u8], fits: &mut dyn FnMut(usize) -> bool) -> Option<Cow<'a, str>> {
     // The escapes are counted only if the text itself fits.
-    (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| String::from_utf8_lossy(text))
+    fits(text.len()).then(|| fitting_escapes(text, fits))?
 }
 
-/// Does the same for a field or an item.
+fn fitting_escapes<'a>(text: &'a [u8], fits: &mut dyn FnMut(usize) -> bool) -> Option<Cow<'a, str>> {
+    fits(quoted_len(text) - text.len()).then(|| String::from_utf8_lossy(text))
+}
+
+/// Returns a field or an item if its JSON fits. Its chunks are copied only then.
 pub(super) fn fitting_value<'a>(
     value: entry::Value<'a>,
     fits: &mut dyn FnMut(usize) -> bool,
 ) -> Option<Cow<'a, str>> {
-    match value.into_bytes() {
-        Cow::Borrowed(text) => fitting(text, fits),
-        Cow::Owned(text) => fitting(&text, fits).map(|text| text.into_owned().into()),
+    match fits(value.len()).then(|| value.into_bytes())? {
+        Cow::Borrowed(text) => fitting_escapes(text, fits),
+        Cow::Owned(text) => fitting_escapes(&text, fits).map(|text| text.into_owned().into()),
     }
 }
 

@@ -50,7 +50,7 @@ impl Reply {
 
     /// Makes room for further bytes. Returns false if they must be left out.
     #[inline]
-    fn reserve(&mut self, more: usize) -> bool {
+    pub(super) fn reserve(&mut self, more: usize) -> bool {
         let len = self.bytes.len() + more;
         self.is_too_long = self.is_too_long || !self.lease.cover(len) && !self.is_vital;
         if !self.is_too_long && len > self.bytes.capacity() {

@@ -107,7 +107,12 @@ impl Reply {
         self.list(2);
         self.id(entry.id);
         let body = entry.body.peek();
-        let block = body.block().into_bytes();
+        let block = body.block();
+        // Chunks are copied only if the answer has room for them.
+        if block.whole().is_none() && !self.reserve(block.len()) {
+            return;
+        }
+        let block = block.into_bytes();
         self.list(Fields(&block).count());
         Fields(&block).for_each(|text| self.bulk(text));
     }
