@@ -370,6 +370,7 @@ impl Keyspace {
             self.unannounced.insert(shard);
             self.all[shard].combine_since(position);
             self.review_backlog(shard);
+            self.measure_write();
         }
         self.flush_full_delta();
         self.end_command();
@@ -682,6 +683,7 @@ impl Keyspace {
     /// `before`, each with its former deadline in the index; `None` if they are not known.
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
         self.invalidate_increments_since(shard, before);
+        self.measure_write();
         // With slices, the replica has noted the keys, so the log need not be decoded.
         let mut noted = self.all[shard].take_merged_keys();
         self.pack_batch();

@@ -49,9 +49,6 @@ const URGENT_REPORT_INTERVAL: u64 = 10;
 const MAX_UNREPORTED_BYTES: u64 = 512 << 10;
 /// The time for which a transfer can resume after a cut, in milliseconds.
 const RESUME_TIMEOUT: u64 = 30_000;
-/// The largest write that a returning member gets from the log: about 20 to 50 ms of its event loop.
-const MAX_REPLAYED_BYTES: u64 = 8 << 20;
-const MAX_REPLAYED_EVENTS: u64 = 50_000;
 
 /// The queues of outgoing frames, by the numbers of their connections.
 pub(crate) trait Outbox {
@@ -94,8 +91,6 @@ pub(super) struct Links {
     /// The members without a connection, each with the version of this node when that began, and the monotonic time
     /// until which the log is kept in any case; `None` if none is kept for it.
     absent: BTreeMap<NodeId, Option<(Version, u64)>>,
-    /// The logged bytes and events at the end of the last iteration.
-    logged: Option<[u64; 2]>,
     /// The peers and directions of the running transfers, each with the time of its next line in the log.
     transfers: BTreeMap<(String, bool), u64>,
 }
@@ -498,15 +493,9 @@ impl Cluster {
 
     /// Lets the members without a connection catch up by a transfer if this iteration has logged a large write. From the
     /// log, they would apply it in one step.
-    fn keep_no_large_write_for_absent(&mut self, keys: &Keyspace) {
-        if !keys.has_one_log() {
-            return;
-        }
-        let logged @ [bytes, events] = [keys.logged_bytes(), keys.logged_events()];
-        let [old_bytes, old_events] = self.links.logged.replace(logged).unwrap_or(logged);
-        let is_large = bytes > old_bytes + MAX_REPLAYED_BYTES || events > old_events + MAX_REPLAYED_EVENTS;
+    fn keep_no_large_write_for_absent(&mut self, keys: &mut Keyspace) {
         // A transfer that resumes needs the log.
-        if is_large && !keys.has_transfer(false) {
+        if keys.take_large_write() && !keys.has_transfer(false) {
             let absent =
                 self.members.keys().filter(|id| self.links.all.values().all(|open| open.peer.id != **id));
             self.links.absent = absent.map(|id| (*id, None)).collect();

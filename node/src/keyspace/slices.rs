@@ -40,6 +40,10 @@ const SHARED_LOG_BYTES: u64 = 3 << 20;
 /// Tests have short logs, so that they cause transfers.
 const BYTES_PER_ENTRY: u64 = if cfg!(test) { 4 << 20 } else { 320 };
 
+/// The size from which on a write is large: about 20 to 50 ms of the event loop of a node that applies it.
+const LARGE_WRITE_BYTES: u64 = 8 << 20;
+const LARGE_WRITE_EVENTS: u64 = 50_000;
+
 /// The number of shards without work that are visited in a millisecond, on average. They give up stalled
 /// transfers and snapshots then.
 const VISITS_PER_MILLI: u64 = 16;
@@ -69,14 +73,23 @@ pub(super) struct Merging {
     max_weight: Option<u64>,
     /// True while they wait in any case.
     holds_writers: bool,
+    /// The logged bytes and events after the last request or message, and whether one has been large.
+    logged: (u64, u64),
+    has_large_write: bool,
 }
 
 impl Keyspace {
     /// Uses slices from now on, also in the shards that are loaded later.
     pub(crate) fn use_slices(&mut self) {
         let (slice_bytes, log_bytes) = (self.max_slice_bytes(), self.max_log_bytes());
-        self.merging =
-            Some(Merging { slice_bytes, log_bytes, max_backlog: log_bytes / 5, ..Merging::default() });
+        let logged = (self.logged_bytes(), self.logged_events());
+        self.merging = Some(Merging {
+            logged,
+            slice_bytes,
+            log_bytes,
+            max_backlog: log_bytes / 5,
+            ..Merging::default()
+        });
         self.cluster.use_slices(SLICE_BYTES);
         self.use_slices_in_all();
     }
@@ -123,6 +136,21 @@ impl Keyspace {
         if self.all[shard].is_backlogged() {
             self.review(shard);
         }
+    }
+
+    /// Measures the request or the message that was just logged, if the node has one log.
+    #[inline]
+    pub(super) fn measure_write(&mut self) {
+        let (Some(merging), [keys]) = (&mut self.merging, &self.all[..]) else { return };
+        let (bytes, events) =
+            std::mem::replace(&mut merging.logged, (keys.logged_bytes(), keys.logged_events()));
+        merging.has_large_write |=
+            merging.logged.0 > bytes + LARGE_WRITE_BYTES || merging.logged.1 > events + LARGE_WRITE_EVENTS;
+    }
+
+    /// Returns true if one was large since the last call.
+    pub(crate) fn take_large_write(&mut self) -> bool {
+        self.merging.as_mut().is_some_and(|merging| std::mem::take(&mut merging.has_large_write))
     }
 
     pub(crate) fn is_busy(&self, shard: usize) -> bool {

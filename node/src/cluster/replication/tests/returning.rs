@@ -211,11 +211,14 @@ fn an_older_copy_holds_only_the_requests_for_the_database_of_a_counter() {
 
 #[test]
 fn a_large_write_that_was_missed_comes_by_a_transfer() {
-    for (len, is_transferred) in [(1 << 20, false), (9 << 20, true)] {
+    for (count, len, is_transferred) in [(9, 1 << 20, false), (1, 9 << 20, true)] {
         let (mut sides, old_ends) = pair();
         exchange(&mut sides, &old_ends);
         (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
-        sides[0].db.keys.set_fields(b"large", &[[b"field", &vec![7; len]]]).unwrap();
+        for _ in 0..count {
+            sides[0].db.keys.set_fields(b"large", &[[b"field", &vec![7; len]]]).unwrap();
+            sides[0].db.keys.end_request();
+        }
         (0..30).for_each(|_| sides[0].iterate());
         let version = sides[1].db.keys.replica(0).version();
         assert_eq!(sides[0].db.keys.replica(0).reaches(version), !is_transferred);
