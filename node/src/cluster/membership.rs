@@ -141,7 +141,7 @@ impl Cluster {
 
     /// Returns the id of this node's log in each stream. The entries of one log must arrive in the order of their ids.
     pub(crate) fn stream_writer(&self) -> NodeId {
-        self.identity.stream_writer.unwrap_or(self.id())
+        self.identity.stream_writer.filter(|_| self.identity.copy_writers.is_some()).unwrap_or(self.id())
     }
 
     pub(crate) fn member_state(&self) -> MemberState {

@@ -33,7 +33,7 @@ pub(crate) struct Identity {
     pub(crate) id: NodeId,
     /// The node whose directory was copied for this one.
     pub(crate) original: Option<NodeId>,
-    /// The id under which it adds to streams, once it has started from a copy. It may lack its own latest entries then.
+    /// The id under which it adds to streams, from a start with a copy until it has caught up. It may lack its own latest entries.
     pub(crate) stream_writer: Option<NodeId>,
     /// True if the node has had another address.
     pub(crate) has_moved: bool,
