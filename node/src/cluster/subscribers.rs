@@ -61,13 +61,13 @@ struct Other {
 
 impl Subscribers {
     fn set(&mut self, topic: Topic, count: u32) {
-        self.unreported.insert(topic.clone());
-        self.set_count(None, topic, count);
+        self.set_count(None, &topic, count);
+        self.unreported.insert(topic);
     }
 
     /// Records a count of another node, or of this one.
-    fn set_count(&mut self, node: Option<NodeId>, topic: Topic, count: u32) {
-        if let Some(Entry::Occupied(mut len)) = self.holders(&topic).map(|before| self.patterns.entry(before))
+    fn set_count(&mut self, node: Option<NodeId>, topic: &Topic, count: u32) {
+        if let Some(Entry::Occupied(mut len)) = self.holders(topic).map(|before| self.patterns.entry(before))
         {
             *len.get_mut() -= 1;
             if *len.get() == 0 {
@@ -76,11 +76,11 @@ impl Subscribers {
         }
         let counts = node.map_or(&mut self.own, |node| &mut self.others.entry(node).or_default().counts);
         if count == 0 {
-            counts.remove(&topic)
+            counts.remove(topic)
         } else {
             counts.insert(topic.clone(), count)
         };
-        if let Some(after) = self.holders(&topic) {
+        if let Some(after) = self.holders(topic) {
             *self.patterns.entry(after).or_default() += 1;
         }
     }
@@ -145,7 +145,7 @@ impl Subscribers {
         if number == 0 {
             self.forget(node);
         }
-        counts.into_iter().for_each(|(count, topic)| self.set_count(Some(node), topic, count));
+        counts.into_iter().for_each(|(count, topic)| self.set_count(Some(node), &topic, count));
         let other = self.others.entry(node).or_default();
         other.is_incomplete |= number != other.next;
         (other.next, other.reported_at) = (number.wrapping_add(1), now);
