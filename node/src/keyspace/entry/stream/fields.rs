@@ -8,7 +8,7 @@ use rejoin::observe::{Comparison, Diff, Observe};
 use crate::keyspace::blob::{Blob, MIN_SHARED_BYTES};
 use crate::keyspace::entry::Value;
 
-/// The block of an entry. It has several only if nodes have copied its stream concurrently.
+/// The block of an entry. It has several facts if it is [large](Value), or if nodes have copied its stream concurrently.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Body(Dots<Blob>);
 
