@@ -168,8 +168,9 @@ impl Stream {
         }
     }
 
-    pub(crate) fn get(&self, id: Id) -> Option<StreamEntry<'_>> {
-        self.range(id..=id, false).next()
+    /// Returns the entries with an id. There are several if clients of different nodes have chosen it.
+    pub(crate) fn get(&self, id: Id) -> impl Iterator<Item = StreamEntry<'_>> {
+        self.range(id..=id, false)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = StreamEntry<'_>> {
@@ -197,7 +198,7 @@ impl Stream {
         let id = Id::from((0..u128::BITS).rev().fold(0, |bits, at| {
             if self.count_before(Id::from(bits | 1 << at)) <= index { bits | 1 << at } else { bits }
         }));
-        self.range(id..=id, false).nth(index - self.count_before(id))
+        self.get(id).nth(index - self.count_before(id))
     }
 
     /// Returns the entries that a group has not delivered yet.

@@ -173,7 +173,7 @@ mod tests {
 
     fn read(keys: &Keys) -> [Vec<u8>; 3] {
         let parts = keys.get(&0).unwrap();
-        let body = parts.rare.get().unwrap().stream.get().unwrap().get(Id::MAX).unwrap().body.peek();
+        let body = parts.rare.get().unwrap().stream.get().unwrap().get(Id::MAX).next().unwrap().body.peek();
         let (field, item) = (parts.hash.get(&b"f"[..]).unwrap(), parts.list.get(&place()).unwrap());
         [field.value(), item.value(), body.block()].map(|value| value.into_bytes().into())
     }

@@ -72,7 +72,7 @@ impl Keyspace {
         let Some(stream) = self.stream(key)? else { return Ok(0) };
         ids.sort_unstable();
         ids.dedup();
-        let entries = ids.into_iter().flat_map(|id| stream.range(id..=id, false));
+        let entries = ids.into_iter().flat_map(|id| stream.get(id));
         let parts: Vec<Part> = entries.map(|entry| Part::Entry(entry.writer, entry.id)).collect();
         if let Some(&Part::Entry(_, greatest)) = parts.last() {
             self.update_stream(key, |stream| stream.max_deleted.offer(greatest));

@@ -1,5 +1,7 @@
 //! The commands that change consumer groups.
 
+use smallvec::SmallVec;
+
 use super::{Call, Outcome, SYNTAX, bound, id, ids, is, whole};
 use crate::api::redis::commands::no_subcommand;
 use crate::api::redis::error::ErrorReply;
@@ -180,13 +182,19 @@ impl Claim {
         Ok(Claim { now, min_idle: min_idle.max(0).unsigned_abs(), at: now, ..Claim::default() })
     }
 
-    /// Claims an entry, and returns it, if it has been idle for long enough.
-    fn take<'a>(&mut self, stream: &'a Stream, group: &Group, id: Id) -> Option<StreamEntry<'a>> {
+    /// Claims an id if it has been idle for long enough. Returns all of its entries, since one `XACK` ends them all.
+    fn take<'a>(
+        &mut self,
+        stream: &'a Stream,
+        group: &Group,
+        id: Id,
+    ) -> Option<SmallVec<[StreamEntry<'a>; 1]>> {
         let old = self.assignment.pending.get(&id).copied().or_else(|| group.delivery(id));
-        let Some(entry) = stream.get(id) else {
+        let entries: SmallVec<_> = stream.get(id).take(if self.only_ids { 1 } else { usize::MAX }).collect();
+        if entries.is_empty() {
             self.deleted.extend(old.map(|_| id));
             return None;
-        };
+        }
         let before = match old {
             Some(old) if self.now.saturating_sub(old.at) >= self.min_idle => old.count,
             None if self.is_forced => 1,
@@ -194,7 +202,7 @@ impl Claim {
         };
         let count = self.count.unwrap_or(before.saturating_add(u64::from(!self.only_ids)));
         self.assignment.pending.insert(id, Delivery { at: self.at, count });
-        Some(entry)
+        Some(entries)
     }
 
     fn answer(&self, reply: &mut Reply, entries: Vec<StreamEntry<'_>>) {
@@ -248,7 +256,7 @@ pub(super) fn claim(call: &mut Call<'_>) -> Outcome {
             _ => return Err(unknown().into()),
         }
     }
-    let entries = ids.into_iter().filter_map(|id| claim.take(stream, group, id)).collect();
+    let entries = ids.into_iter().filter_map(|id| claim.take(stream, group, id)).flatten().collect();
     claim.answer(call.reply, entries);
     let position = group.position();
     claim.record(call)?;
@@ -280,11 +288,11 @@ pub(super) fn claim_idle(call: &mut Call<'_>) -> Outcome {
         .map(|pending| pending.id)
         .filter(|id| previous.replace(*id) != Some(*id));
     for (attempt, id) in ids.enumerate() {
-        if attempt / ATTEMPTS == count || entries.len() + claim.deleted.len() == count {
+        if attempt / ATTEMPTS == count || entries.len() + claim.deleted.len() >= count {
             next = id;
             break;
         }
-        entries.extend(claim.take(stream, group, id));
+        entries.extend(claim.take(stream, group, id).unwrap_or_default());
     }
     call.reply.list(3);
     call.reply.id(next);

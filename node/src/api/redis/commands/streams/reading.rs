@@ -1,6 +1,7 @@
 //! `XREAD` and `XREADGROUP`.
 
 use std::collections::HashMap;
+use std::iter::once;
 use std::ops::Range;
 
 use super::groups::assign;
@@ -135,8 +136,13 @@ impl<'a> Request<'a> {
             }));
         } else {
             let history = group.pending_of(names.1, Id::from(u128::from(start) + 1)..=Id::MAX);
-            call.reply.list_of(history.take(count), |reply, pending| {
-                if let Some(entry) = stream.get(pending.id) {
+            // The next request continues after an id, so `COUNT` does not separate the entries that share one.
+            let rows = history.take(count).flat_map(|pending| {
+                let mut entries = stream.get(pending.id);
+                once(entries.next()).chain(entries.map(Some)).map(move |entry| (pending, entry))
+            });
+            call.reply.list_of(rows, |reply, (pending, entry)| {
+                if let Some(entry) = entry {
                     reply.entry(entry);
                     let count = pending.delivery.count.saturating_add(1);
                     assignment.pending.insert(pending.id, Delivery { at: now, count });

@@ -122,6 +122,22 @@ fn a_group_keeps_its_position_when_one_of_its_creations_is_removed() {
 }
 
 #[test]
+fn a_claim_and_a_history_have_all_entries_with_an_id() {
+    let [mut one, mut other] = [Node::new(), Node::new()];
+    one.run(UNREAD);
+    other.run("XADD s 1 f b; XADD s 2 f c");
+    one.receive(&other);
+    one.run(READ_X);
+    for command in
+        ["XREADGROUP GROUP g x COUNT 1 STREAMS s 0", "XCLAIM s g y 0 1", "XAUTOCLAIM s g z 0 - COUNT 1"]
+    {
+        let answer = one.ask(command);
+        assert_eq!(["f a", "f b", "f c"].map(|job| answer.contains(job)), [true, true, false], "{answer}");
+    }
+    assert_eq!(one.ask("XCLAIM s g y 0 1 JUSTID"), "1-0");
+}
+
+#[test]
 fn what_is_left_of_a_deleted_stream_waits_for_a_purge() {
     let [mut one, mut other] = [Node::new(), Node::new()];
     one.run(UNREAD);
