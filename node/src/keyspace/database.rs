@@ -20,6 +20,11 @@ use super::entry::{Blob, Entry, Keys};
 /// The first byte of a prefix. It does not occur in UTF-8.
 const ESCAPE: u8 = 0xff;
 
+/// A range of the entries of a shard. `len` and `nth` are `O(log n)`.
+pub(crate) trait Entries<'a>: ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + Clone {}
+
+impl<'a, I: ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + Clone> Entries<'a> for I {}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Database(u8);
 
@@ -55,13 +60,8 @@ impl Database {
         if self.has_prefix(name) { [&[ESCAPE, self.0], name].concat().into() } else { name.into() }
     }
 
-    /// Returns the entries of this database in a shard, after `last` if that is one of its keys. `len` and
-    /// `nth` are `O(log n)`.
-    pub(crate) fn entries<'a>(
-        self,
-        shard: &'a Keys,
-        last: Option<&Blob>,
-    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + Clone + use<'a> {
+    /// Returns the entries of this database in a shard, after `last` if that is one of its keys.
+    pub(crate) fn entries<'a>(self, shard: &'a Keys, last: Option<&Blob>) -> impl Entries<'a> + use<'a> {
         let (first, end) = ([ESCAPE, self.0], [ESCAPE, self.0 + 1]);
         let first = if self.0 == 0 { Unbounded } else { Included(&first[..]) };
         let first = last.filter(|last| Database::of(last) == self).map_or(first, |last| Excluded(&**last));
@@ -70,7 +70,7 @@ impl Database {
 }
 
 /// Returns the entries of a shard in the databases that clients can select.
-pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Packed<Entry>)> + Clone {
+pub(super) fn selectable(shard: &Keys) -> impl Entries<'_> {
     shard.range::<[u8]>((Unbounded, Excluded(&[ESCAPE, Database::OBJECTS.0][..])))
 }
 

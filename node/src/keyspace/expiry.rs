@@ -14,7 +14,7 @@ use rejoin::Version;
 use rejoin::codec::Packed;
 use rejoin::kernel::SortedMap;
 
-use crate::keyspace::database::Database;
+use crate::keyspace::database::{Database, Entries};
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
 /// The deadline under which entries without a value are indexed. They are invisible at any time.
@@ -133,15 +133,25 @@ impl Index {
         let entries = database.entries(keys, None);
         let key_at = |at| entries.clone().nth(at).map(|(key, _)| key);
         let earlier = self.deadlines.partition_point(|key| Database::of(key) < database);
-        // A binary search for the first entry up to which more than `n` have no deadline.
-        let (mut low, mut high) = (0, entries.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            let last = key_at(middle)?;
-            let indexed = self.deadlines.partition_point(|key| key <= last) - earlier;
-            (low, high) = if middle + 1 > indexed + n { (low, middle) } else { (middle + 1, high) };
-        }
-        key_at(low)
+        // The first entry up to which more than `n` have no deadline.
+        key_at(partition_point(entries.len(), |at| {
+            let last = key_at(at);
+            at < self.deadlines.partition_point(|key| Some(key) <= last) - earlier + n
+        }))
+    }
+
+    /// Returns the number of tombstones at the beginning of some entries, within one database. `O(log² n)`.
+    pub(crate) fn leading_tombstones<'a>(&self, entries: &impl Entries<'a>) -> usize {
+        let key_at = |at| entries.clone().nth(at).map(|(key, _)| key);
+        let Some(first) = key_at(0) else { return 0 };
+        let Some(order) = self.orders.get(Database::of(first).index()) else { return 0 };
+        let start = order.partition_point(|(deadline, key)| *deadline == TOMBSTONE && key < first);
+        // Tombstones are in the order of their keys too. If the nth of them is the nth entry, so are all before it.
+        let is_in_run = |at| {
+            let slot = order.iter().nth(start + at);
+            slot.is_some_and(|((deadline, key), ())| *deadline == TOMBSTONE && Some(key) == key_at(at))
+        };
+        partition_point(entries.len(), is_in_run)
     }
 
     /// Returns the entries of all databases from a position on whose deadline is not after `time`, in order.
@@ -166,6 +176,16 @@ impl Index {
         assert!(self.deadlines.iter().eq(new.deadlines.iter()));
         assert!(self.orders.iter().flatten().eq(new.orders.iter().flatten()));
     }
+}
+
+/// Returns the first position below `len` that does not meet a condition, or `len`. All later ones must fail it too.
+fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, len);
+    while low < high {
+        let middle = low.midpoint(high);
+        (low, high) = if is_before(middle) { (middle + 1, high) } else { (low, middle) };
+    }
+    low
 }
 
 #[cfg(test)]

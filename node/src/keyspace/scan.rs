@@ -5,13 +5,16 @@ use std::ops::Range;
 use rejoin::codec::Packed;
 use smallvec::SmallVec;
 
-use super::database::{self, Database};
+use super::database::{self, Database, Entries};
 use super::entry::{Blob, Entry, Keys, NEVER};
+use super::expiry::{TOMBSTONE, deadline_in};
 use super::lazy_free::Flush;
 use super::{Keyspace, Position};
 
 /// The maximum number of keys that are looked up to count those that are hidden, or were written during a flush.
 const MAX_COUNTED: usize = 20_000;
+/// The number of tombstones in a row after which a search for their end is faster than visiting them.
+const MAX_VISITED_TOMBSTONES: usize = if cfg!(test) { 4 } else { 64 };
 
 impl Keyspace {
     /// Returns the keys of a database that have not expired, shard by shard, and in order within each.
@@ -20,8 +23,32 @@ impl Keyspace {
         database: Database,
         shards: Range<usize>,
     ) -> impl Iterator<Item = (&Blob, &Packed<Entry>)> {
-        let entries = self.all[shards].iter().flat_map(move |shard| database.entries(shard, None));
-        entries.filter(|(key, entry)| self.shows(key, entry))
+        let entries = move |shard| self.without_tombstones(shard, database.entries(&self.all[shard], None));
+        shards.flat_map(entries).filter(|(key, entry)| self.shows(key, entry))
+    }
+
+    /// Leaves out the tombstones among some entries of a shard. A run of them takes `O(log² n)`.
+    pub(crate) fn without_tombstones<'a>(
+        &'a self,
+        shard: usize,
+        mut entries: impl Entries<'a>,
+    ) -> impl Iterator<Item = (&'a Blob, &'a Packed<Entry>)> {
+        let is_kept =
+            |(_, entry): &(_, &Packed<Entry>)| entry.is_packed() || deadline_in(entry) != Some(TOMBSTONE);
+        std::iter::from_fn(move || {
+            while entries.len() > 0 {
+                if let Some(found) = entries.by_ref().take(MAX_VISITED_TOMBSTONES).find(is_kept) {
+                    return Some(found);
+                }
+                // During a merge, the index is behind the entries.
+                if !self.is_merging()
+                    && let Some(last) = self.indexes[shard].leading_tombstones(&entries).checked_sub(1)
+                {
+                    entries.nth(last);
+                }
+            }
+            None
+        })
     }
 
     /// Returns the number of entries, including the invisible ones, and without objects.
@@ -68,7 +95,7 @@ impl Keyspace {
         (shard, last): Position,
         max: usize,
     ) -> (Vec<&Blob>, Option<Position>) {
-        let mut keys = database.entries(&self.all[shard], last.as_ref());
+        let mut keys = self.without_tombstones(shard, database.entries(&self.all[shard], last.as_ref()));
         let (mut found, mut seen) = (Vec::new(), None);
         for (key, entry) in keys.by_ref().take(max) {
             seen = Some(key);

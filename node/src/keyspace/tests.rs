@@ -53,6 +53,32 @@ fn pages_have_every_key_once() {
 
 #[test]
 #[cfg(debug_assertions)]
+fn lists_of_keys_skip_runs_of_tombstones() {
+    let mut keys = Keyspace::new(Sharding::default());
+    let (databases, later) = ([0, 3].map(|number| Database::new(number).unwrap()), keys.now + 60_000);
+    let kept = [0, 1, 5, 10, 16, 23, 9_000, 9_001, 15_000_u32].map(u32::to_be_bytes);
+    for (database, n) in databases.into_iter().flat_map(|it| (0..20_000_u32).map(move |n| (it, n))) {
+        let key = database.key(&n.to_be_bytes()).into_owned();
+        keys.increment(&key, 1).unwrap();
+        if n != 9_000 {
+            keys.write(&key, |entry| entry::expire(entry, later));
+        }
+        if !kept.contains(&n.to_be_bytes()) {
+            keys.delete(&key);
+        }
+    }
+    assert_eq!(keys.stored(), 40_000);
+    for database in databases {
+        let visits = rejoin::sim::visits();
+        assert!(keys.iter(database, 0..1).map(|(key, _)| database::name_of(key)).eq(&kept));
+        let (page, next) = keys.page(database, (0, None), kept.len());
+        assert_eq!((page.len(), next), (kept.len(), None));
+        assert!(rejoin::sim::visits() - visits < 5_000, "{}", rejoin::sim::visits() - visits);
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
 fn a_random_key_is_uniform_among_many_that_have_expired() {
     let (mut shards, database) = (shards(), Database::new(3).unwrap());
     let now = shards.now;

@@ -7,8 +7,8 @@ use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use rejoin::Version;
 use rejoin::kernel::Newtype;
-use rejoin::{Replica, Version};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -25,7 +25,7 @@ use super::{Answer, ApiError, Node, json};
 use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::keyspace::database::{Database, name_of};
-use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
+use crate::keyspace::entry::{Blob, Entry, NEVER, View};
 
 /// The maximum number of keys in one answer.
 const MAX_PAGE_KEYS: usize = 1_000;
@@ -184,16 +184,18 @@ pub(super) fn page<'a>(
     // `after` may be before the prefix. Then the page begins with the prefix.
     let first =
         after.filter(|after| &***after >= prefix).map_or(Included(prefix), |after| Excluded(&**after));
-    let of_shard = |shard: &'a Replica<Keys>| {
-        let keys = shard
-            .range::<[u8]>((first, Unbounded))
+    let of_shard = |shard: &usize| {
+        let keys = db.keys.replica(*shard).range::<[u8]>((first, Unbounded));
+        let keys = db
+            .keys
+            .without_tombstones(*shard, keys)
             .take_while(|(key, _)| key.starts_with(prefix) && Database::of(key) == Database::default());
         keys.filter(|(key, entry)| db.keys.shows(key, entry))
             .map(|(key, entry)| (key, entry.peek()))
             .peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
-    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(db.keys.replica(*shard))).collect();
+    let mut shards: Vec<_> = shards.iter().map(of_shard).collect();
     let next = || {
         let next = shards.iter_mut().filter_map(|shard| Some((shard.peek()?.0, shard)));
         next.min_by_key(|(key, _)| *key)?.1.next()

@@ -453,7 +453,6 @@ impl Request {
         let (key, part) = (&*self.key, &*self.part);
         keys.count_read(key, keys.has(key));
         let mut fits = |bytes| lease.add(bytes).is_ok();
-        let quote = |text: &[u8]| fits(quoted_len(text)).then(|| quoted(text));
         let null = || Some(String::from("null"));
         Ok(match self.act {
             Act::All(kind) => match keys.get(key) {
@@ -462,7 +461,8 @@ impl Request {
             },
             Act::Get(Kind::Set) => Some(keys.set(key)?.is_some_and(|set| set.contains(part)).to_string()),
             Act::Get(Kind::Hash) => {
-                keys.field(key, part)?.map(Value::into_bytes).as_deref().map_or_else(null, quote)
+                let quote = |value| fitting_value(value, &mut fits).map(|text| quoted(text.as_bytes()));
+                keys.field(key, part)?.map_or_else(null, quote)
             }
             Act::Get(_) => keys.score(key, part)?.map(values::number).or_else(null),
             Act::Ranks(order, limit) => {

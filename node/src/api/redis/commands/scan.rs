@@ -199,7 +199,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     let (mut found, mut seen) = (Vec::new(), 0);
     // Only the first shard was opened for this request, and only about it were other nodes asked.
     let is_ready = |shard: usize| shard == first || level == Consistency::One && db.has_open(shard);
-    // Expired keys and tombstones fill no page, and there may be any number of them.
+    // Expired keys fill no page, and there may be any number of them.
     let mut rounds = 0..MAX_ROUNDS;
     while let Some(place) = next.take_if(|(shard, last)| {
         seen < max && is_ready(*shard) && (last.is_none() || rounds.next().is_some())
