@@ -19,10 +19,12 @@
 //!   simulated    the same in memory, with faults
 //! breaker      finds a stream, and notices when it fails or was replaced
 //! shard_sync   a task that keeps one open shard in step with its stream
+//! local        the copy of a shard, as that task sees it
 //! snapshots    snapshots that are written and joined in slices
 //! buffer       reads the bytes of a snapshot ahead
 //! parts        the messages of a large snapshot, with their checksums
 //! fragments    deltas that take several messages
+//! gap          withholds the deltas that follow a lost one
 //! sweep        removes unfinished snapshots from a full stream
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
@@ -31,6 +33,8 @@
 pub(crate) mod breaker;
 mod buffer;
 mod fragments;
+mod gap;
+pub(crate) mod local;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
 mod opening;

@@ -39,7 +39,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "self.read_pointer().await?;\n            messages",
         "messages",
     ),
-    ("rule 4: the version in a pointer is ignored", "shard_sync.rs", "replica.has(&version)", "false"),
+    ("rule 4: the version in a pointer is ignored", "local.rs", "replica.has(&version)", "false"),
     ("rule 4: a pointer may cover later messages", "stream.rs", "covers < message.sequence", "true"),
     ("rule 5: followers ignore pointers", "shard_sync.rs", "sequence > self.latest", "false"),
     (
@@ -116,6 +116,15 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 16: the parts of a loser stay", "breaker.rs", "replaced_pointer(snapshot) < latest", "false"),
     ("rule 16: a full stream is not swept", "shard_sync.rs", "breaker.refused.notify_one()", "()"),
     ("rule 16: parts are not counted", "shard_sync.rs", "!= pointer.parts() as usize", "== usize::MAX"),
+    ("rule 17: deltas are applied after a gap", "shard_sync.rs", "replica.has(&after)", "true"),
+    (
+        "rule 17: a snapshot covers withheld deltas",
+        "shard_sync.rs",
+        "if self.gap.is_open() { self.pointer",
+        "if false { self.pointer",
+    ),
+    ("rule 17: a request for an audit is ignored", "shard_sync.rs", "self.gap.request > request", "false"),
+    ("rule 17: a lost write is never given up", "gap.rs", "since.elapsed() >= self.timeout", "false"),
     (
         "the breaker never opens",
         "breaker.rs",

@@ -20,6 +20,7 @@ use rejoin::{ReplicaId, Version};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::gap::RepairWaits;
 use super::stream::{
     Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream, is_written_by, replaced_pointer,
 };
@@ -80,7 +81,7 @@ impl<S: Stream> Breaker<S> {
 
     /// Probes a stream for as long as the node runs.
     pub(crate) async fn probe(&self, jetstream: &impl JetStream<Stream = S>, number: usize) {
-        let mut pause = FIRST_PAUSE;
+        let (mut pause, repairs) = (FIRST_PAUSE, Rc::new(RefCell::new(RepairWaits::new(self.times.audit))));
         loop {
             let found = async {
                 let stream = jetstream.stream(number).await?;
@@ -88,7 +89,8 @@ impl<S: Stream> Breaker<S> {
             };
             match found.await {
                 Ok((info, stream)) => {
-                    let session = Rc::new(Session::new(stream, self.times.sync));
+                    repairs.borrow_mut().resume();
+                    let session = Rc::new(Session::new(stream, self.times.sync, repairs.clone()));
                     self.state.send_replace(Some(Ok(session.clone())));
                     self.watch(&session, info).await;
                     pause = FIRST_PAUSE;
@@ -127,6 +129,7 @@ pub(crate) struct Session<S> {
     pub(crate) turn: Mutex<()>,
     /// The sequence number of the stream's last message at the latest probe.
     pub(crate) last: Cell<u64>,
+    pub(super) repairs: Rc<RefCell<RepairWaits>>,
     sync: Duration,
     /// A time that the clock of JetStream has shown, and a moment after that.
     clock: Rc<Cell<(u64, Instant)>>,
@@ -137,12 +140,13 @@ pub(crate) struct Session<S> {
 }
 
 impl<S: Stream> Session<S> {
-    fn new(stream: S, sync: Duration) -> Self {
+    fn new(stream: S, sync: Duration, repairs: Rc<RefCell<RepairWaits>>) -> Self {
         let (turn, clock) = (Mutex::new(()), Rc::new(Cell::new((0, Instant::now()))));
         Session {
             stream,
             turn,
             last: Cell::new(0),
+            repairs,
             sync,
             clock,
             purged: RefCell::default(),
@@ -152,7 +156,7 @@ impl<S: Stream> Session<S> {
 
     /// Returns a session for a part of the stream, with the same clock.
     pub(crate) fn narrowed(&self, stream: S) -> Self {
-        Session { clock: self.clock.clone(), ..Session::new(stream, self.sync) }
+        Session { clock: self.clock.clone(), ..Session::new(stream, self.sync, self.repairs.clone()) }
     }
 
     fn observe(&self, time: u64) {

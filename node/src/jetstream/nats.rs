@@ -53,6 +53,8 @@ use crate::error::Cause;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::system::clock;
 
+/// The end of the description of a stream. Messages in another format would count as lost, and be purged.
+const FORMAT: &str = ", format 1";
 const ANNOUNCEMENTS: &str = "rejoin.announcements";
 /// The time after which a request has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -171,7 +173,8 @@ impl Nats {
     }
 
     fn description(&self, number: usize) -> String {
-        if number == DOCUMENTS { label(number) } else { format!("{} shards", self.sharding) }
+        let contents = if number == DOCUMENTS { label(number) } else { format!("{} shards", self.sharding) };
+        contents + FORMAT
     }
 
     async fn create(&self, number: usize) -> Result {
@@ -526,5 +529,13 @@ fn millis(nanos: i128) -> u64 {
 }
 
 fn sharding_of(stream: &stream::Stream) -> Option<Sharding> {
-    stream.cached_info().config.description.as_ref()?.strip_suffix(" shards")?.parse().ok()
+    stream
+        .cached_info()
+        .config
+        .description
+        .as_ref()?
+        .strip_suffix(FORMAT)?
+        .strip_suffix(" shards")?
+        .parse()
+        .ok()
 }

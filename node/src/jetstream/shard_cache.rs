@@ -9,7 +9,7 @@ use rejoin::persist::folder::FolderError;
 use rejoin::{Codec, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 
-use super::shard_sync::Report;
+use super::local::Report;
 use super::stream::{Result, StreamError, stream_of};
 use crate::cluster::messages::Backlog;
 use crate::cluster::wire::{Frame, Question};
@@ -139,6 +139,8 @@ pub(super) struct Loaded {
     pub(super) held: Option<Version>,
     /// The reason why the sync task cannot use the stream.
     pub(super) problem: Option<StreamError>,
+    /// [`StreamError::Gap`] while it withholds deltas.
+    gap: Option<StreamError>,
     pub(super) owed: Vec<(u64, Owed)>,
     /// The number of the last question that the sync task has answered.
     read: u64,
@@ -224,6 +226,11 @@ impl ShardCache {
         self.problems.values().next().or_else(|| loaded.find_map(|loaded| loaded.problem.as_ref()))
     }
 
+    /// Does the same, and also reports a shard that waits for a lost write.
+    pub(crate) fn problem_or_gap(&self) -> Option<&StreamError> {
+        self.problem().or_else(|| self.all.iter().find_map(|cached| cached.loaded.as_ref()?.gap.as_ref()))
+    }
+
     /// Returns the number of events that JetStream has not confirmed. A replica that is still to
     /// be audited counts as at least one, so the number is never 0 before JetStream has answered.
     pub(crate) fn unpublished(&self, keys: &Keyspace) -> u128 {
@@ -294,6 +301,7 @@ impl ShardCache {
             at_first,
             held: None,
             problem: None,
+            gap: None,
             owed: Vec::new(),
             read: 0,
             wake,
@@ -464,22 +472,32 @@ impl ShardCache {
         }
         let Some(loaded) = self.loaded(root) else { return };
         let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
-            (Owed::Read(question), Report::Read(answered)) => *question <= *answered,
+            (Owed::Read(question), Report::Read(answered) | Report::Gap(answered)) => *question <= *answered,
             (Owed::Held(version), Report::Held(held)) => held.covers(version),
             (_, report) => matches!(report, Report::Failed(_)),
         });
         let ended: Vec<u64> = ended.map(|(number, _)| number).collect();
         // A copy may be stale, as on any node that is cut off. A part of a first opening is none, and is not stored.
         let has_copy = was_open || !is_absent && !loaded.at_first.is_empty();
-        if has_copy && !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
+        if has_copy
+            && !matches!(report, Report::Read(_) | Report::Gap(_))
+            && std::mem::take(&mut loaded.is_unstored)
+        {
             keys.changed(root);
         }
         match report {
             Report::Read(question) => {
-                loaded.read = question;
+                (loaded.read, loaded.gap) = (question, None);
                 // The stream had the events that an older copy of the disk lacks.
                 keys.record_peer_version(root);
                 self.open(root);
+            }
+            // The copy is that of a node which is cut off from some writers.
+            Report::Gap(_) => {
+                loaded.gap = Some(StreamError::Gap);
+                self.open(root);
+                let cause = Cause::new(StreamError::Gap);
+                return ended.into_iter().for_each(|number| cluster.abandon(number, cause.clone()));
             }
             Report::Held(held) => {
                 // Only links would need these deltas again. An audit can use a snapshot.

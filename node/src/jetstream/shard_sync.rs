@@ -14,7 +14,6 @@
 //! somebody deletes some. So an audit trusts nothing that was known before it. Opening a shard,
 //! repairing a stream and recovering from any error are all the same audit.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::pin::pin;
@@ -23,14 +22,15 @@ use std::time::Duration;
 use futures_util::future::{ok, try_join_all};
 use futures_util::stream::iter;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use rejoin::codec::{Codec, Columns, Limits};
-use rejoin::{Causal, Delta, Lattice, Replica, Version};
+use rejoin::{Delta, Lattice, Version};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
+use super::gap::{Gap, Published};
+use super::local::{Content, Deltas, Local, Report, Snapshot, collect_deltas, deltas_since, has};
 use super::parts::{append_parts, read_part};
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
@@ -46,143 +46,21 @@ const MESSAGE: u64 = 1 << 10;
 const MAX_BATCH_MESSAGES: usize = 128;
 /// The size at which a batch of deltas is applied, in bytes.
 const MAX_BATCH_BYTES: usize = 128 << 10;
-/// The number of events from which on a delta takes no further transaction. A follower applies it in one step.
-const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 2_000 };
 /// A delta takes as many events again for each such time that the one before has needed. Distant servers would otherwise
 /// fall behind the writers.
 const DELTA_INTERVAL: Duration = Duration::from_millis(20);
-/// The time between two reads of the log while a snapshot is written.
-const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 8;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
 /// The longest wait for a turn to read ahead. With distant servers, one at a time would not keep up.
 const QUEUEING: Duration = Duration::from_secs(5);
+/// The wait for a repair that this node has requested, and the time between two reads of the stream meanwhile.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(2);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The pause after an audit that has found a damaged snapshot, as a multiple of its duration. Each reads the whole tail.
 const DAMAGE_PAUSE_FACTOR: u32 = 50;
-
-/// The data of a shard: keys, or one document.
-pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
-    fn parse<T: Codec>(bytes: &[u8]) -> Option<T> {
-        T::decode_within(bytes, &Self::limits()).ok()
-    }
-
-    fn limits() -> Limits {
-        Limits::default()
-    }
-
-    fn parse_snapshot(bytes: &[u8]) -> Option<Causal<Self>> {
-        Self::parse(bytes)
-    }
-
-    /// Takes a snapshot of a copy, of which the stream has a version.
-    async fn snapshot(local: &impl Local<Data = Self>, held: Version) -> Result<Snapshot<'_, Self>> {
-        let read = local.stored(move |replica| {
-            (replica.state().encode(), replica.version().clone(), deltas_since(replica, &held))
-        });
-        let (bytes, version, deltas) = read.await?;
-        Ok(Snapshot { bytes: Buffer::new(iter([Ok(bytes)])), version, deltas })
-    }
-
-    /// Joins a snapshot. Returns false if it is damaged, or has another version.
-    async fn join(local: &impl Local<Data = Self>, mut bytes: Buffer<'_>, version: &Version) -> Result<bool> {
-        bytes.fill_to(usize::MAX).await?;
-        join_at_once(local, &bytes.take(usize::MAX), version).await
-    }
-}
-
-pub(crate) struct Snapshot<'a, D: Content> {
-    pub(super) bytes: Buffer<'a>,
-    pub(super) version: Version,
-    /// Its events that the stream lacks, if the log has them.
-    pub(super) deltas: Option<Deltas<D>>,
-}
-
-/// Deltas that are decoded as they are published, and so outside of the event loop.
-type Deltas<D> = Box<dyn Iterator<Item = Delta<D>> + Send>;
-
-pub(super) fn deltas_since<D: Content>(replica: &Replica<D>, held: &Version) -> Option<Deltas<D>> {
-    Some(Box::new(replica.deltas_since(held, MAX_DELTA_EVENTS)?))
-}
-
-/// Copies the deltas after a version from the log as they are written, up to some bytes. The log is short, and if it
-/// dropped them during a snapshot, they would take the next one.
-async fn collect_deltas<L: Local>(
-    local: &L,
-    mut version: Version,
-    max_bytes: u64,
-    sender: mpsc::UnboundedSender<Deltas<L::Data>>,
-) -> Result {
-    let mut first = None;
-    loop {
-        sleep(COLLECT_INTERVAL).await;
-        let read = local.stored(move |replica| {
-            Some((deltas_since(replica, &version)?, replica.version().clone(), replica.logged_bytes()))
-        });
-        let Some((deltas, reached, bytes)) = read.await? else { return Ok(()) };
-        if sender.send(deltas).is_err() || bytes.saturating_sub(*first.get_or_insert(bytes)) > max_bytes {
-            return Ok(());
-        }
-        version = reached;
-    }
-}
-
-/// Joins a snapshot in one step. Decoding takes some milliseconds, so it is not left to the event loop.
-pub(super) async fn join_at_once<L: Local>(local: &L, bytes: &[u8], version: &Version) -> Result<bool> {
-    match L::Data::parse_snapshot(bytes) {
-        Some(state) if state.version() == version => {
-            local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
-        }
-        _ => Ok(false),
-    }
-}
-
-pub(super) async fn has(local: &impl Local, version: &Version) -> Result<bool> {
-    let version = version.clone();
-    local.merge(move |replica| replica.has(&version)).await
-}
-
-/// The copy of a shard on a node.
-pub(crate) trait Local {
-    type Data: Content;
-
-    /// Lets a closure add events of other nodes. It runs once an earlier join is merged.
-    async fn merge<R: Send + 'static>(
-        &self,
-        merge: impl FnOnce(&mut Replica<Self::Data>) -> R + Send + 'static,
-    ) -> Result<R>;
-
-    /// Returns the result of a closure once everything that it has seen is on the disk (rule 1).
-    /// Otherwise the node could forget a published event in a crash, and use its dot again.
-    async fn stored<R: Send + 'static>(
-        &self,
-        read: impl FnOnce(&mut Replica<Self::Data>) -> R + Send + 'static,
-    ) -> Result<R>;
-
-    async fn report(&self, report: Report);
-
-    /// Fails if the shard must not be exchanged any more. Each round begins with this.
-    async fn check(&self) -> Result {
-        Ok(())
-    }
-
-    /// Notes that this node has written a snapshot of so many bytes.
-    fn saved(&self, _bytes: u64) {}
-}
-
-/// A message from a sync task to its node.
-pub(crate) enum Report {
-    /// The copy has everything that the stream had when the node asked the question with this number.
-    Read(u64),
-    /// The stream has these events.
-    Held(Version),
-    /// A message could not be read or applied, and was skipped.
-    Skipped,
-    /// The stream cannot be used, until the next `Held`.
-    Failed(StreamError),
-}
 
 /// Keeps a shard in step with its stream, until the sender of `wake` is dropped. The node sends the
 /// number of its latest question there, and the same number again after writes.
@@ -303,8 +181,8 @@ pub(crate) async fn is_held<S: Stream>(
                 .into_iter()
                 .filter_map(|delta| fragments.push(delta.sequence, delta.payload, latest));
             deltas
-                .flat_map(|bytes| Delta::<Keys>::decode(&bytes))
-                .for_each(|delta| missing.subtract(delta.events()));
+                .filter_map(|bytes| Published::<Keys>::decode(&bytes))
+                .for_each(|published| missing.subtract(published.delta.events()));
         }
     }
     Ok(missing.is_empty())
@@ -328,8 +206,15 @@ struct ShardSync<'a, S, L> {
     session: &'a Session<S>,
     shard: usize,
     local: &'a L,
-    /// The events that the stream has.
+    /// The events that the stream has, each after those that it follows.
     held: Version,
+    /// Those of them that the deltas of this node have named as their predecessors.
+    named: Version,
+    gap: Gap,
+    /// The events that are no longer withheld, since the wait for their predecessors is over.
+    overdue: Version,
+    /// True if the last answer was [`Report::Gap`].
+    has_reported_gap: bool,
     /// The events that the copy had when this sync task began.
     known: Version,
     /// True if this node has published a delta.
@@ -358,11 +243,16 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// stream may count anew.
     async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
         local.check().await?;
+        let overdue = session.repairs.borrow().overdue(shard);
         let mut sync = ShardSync {
             session,
             shard,
             local,
             held: Version::new(),
+            named: Version::new(),
+            gap: Gap::default(),
+            overdue,
+            has_reported_gap: false,
             known: local.merge(|replica| replica.version().clone()).await?,
             is_writer: false,
             is_idle: false,
@@ -402,7 +292,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         self.purge(Pace::Quick).await?;
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
-        if self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 || !self.publish().await? {
+        if self.is_snapshot_due(1.0)
+            || self.is_idle && self.tail > 0 && !self.gap.is_open()
+            || !self.publish().await?
+        {
             self.save().await?;
         }
         Ok(())
@@ -427,7 +320,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     /// Exchanges deltas, and notifies `due` when it is time for a routine audit. Ends if there were no
-    /// deltas until then, with true, or if it cannot continue without a snapshot.
+    /// deltas until then, with true, if it cannot continue without a snapshot, or if a node requests an audit.
     async fn exchange(
         &mut self,
         delivered: impl futures_util::Stream<Item = Delivery>,
@@ -439,11 +332,15 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         let [mut audit, mut subscribed] =
             [jittered(audit), SUBSCRIBING].map(|time| Box::pin(sleep(time).fuse()));
         // All nodes see the same tail. With the same limit, all would write a snapshot at once.
-        let (cursor, max_wait) = (self.cursor, 1.0 + fastrand::f64());
+        let (cursor, request, max_wait) = (self.cursor, self.gap.request, 1.0 + fastrand::f64());
         // If another node's snapshot has won against that of the audit, events are left to publish.
         wake.mark_changed();
         let mut reported = None;
         loop {
+            self.session.repairs.borrow_mut().update(self.shard, &self.gap);
+            if self.has_reported_gap != self.gap.is_open() {
+                self.report_answer().await;
+            }
             // Each report wakes the event loop.
             if reported.as_ref() != Some(&self.held) {
                 self.local.report(Report::Held(reported.insert(self.held.clone()).clone())).await;
@@ -467,7 +364,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                     return Ok(false);
                 }
             }
-            if self.pointer.is_none() {
+            if self.pointer.is_none() || self.gap.request > request {
                 return Ok(false);
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
@@ -483,15 +380,36 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     fn is_snapshot_due(&self, max_wait: f64) -> bool {
-        self.pointer
-            .as_ref()
-            .is_none_or(|pointer| self.tail as f64 > pointer.size.max(MIN_TAIL_BYTES) as f64 * max_wait)
+        let is_long =
+            |pointer: &Pointer| self.tail as f64 > pointer.size.max(MIN_TAIL_BYTES) as f64 * max_wait;
+        // Behind a gap, a snapshot would not shorten the tail.
+        self.pointer.as_ref().is_none_or(|pointer| is_long(pointer) && !self.gap.is_open())
     }
 
     async fn answer(&mut self, question: u64) -> Result {
         self.catch_up(Pace::Quick).await?;
+        self.request_repair().await?;
         self.answered = question;
-        self.local.report(Report::Read(question)).await;
+        self.report_answer().await;
+        Ok(())
+    }
+
+    async fn report_answer(&mut self) {
+        self.has_reported_gap = self.gap.is_open();
+        let report = if self.has_reported_gap { Report::Gap } else { Report::Read };
+        self.local.report(report(self.answered)).await;
+    }
+
+    /// Requests an audit from all nodes, once for each gap. If one of them has the lost write, clients need not notice.
+    async fn request_repair(&mut self) -> Result {
+        if self.gap.needs_request() {
+            self.session.stream.append(self.shard, Subject::Delta, Vec::new()).await?;
+            let begun = Instant::now();
+            while self.gap.is_open() && begun.elapsed() < REPAIR_TIMEOUT {
+                sleep(REPAIR_POLL_INTERVAL).await;
+                self.catch_up(Pace::Quick).await?;
+            }
+        }
         Ok(())
     }
 
@@ -512,6 +430,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         // The earlier pointer was there before the deltas were read, so none before it is left.
         self.cursor = self.cursor.max(before);
+        self.gap.fill(&self.held);
         // Rule 15: a snapshot of an incomplete copy would hide the loss, and let earlier snapshots be purged.
         if !self.damaged.is_empty() && !has(self.local, &self.damaged).await? {
             return Err(self.damage());
@@ -539,12 +458,17 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 break;
             }
         }
-        let before = self.cursor;
-        // The sequence number of garbage may be garbage too, and would hide all later deltas.
-        if self.apply(deltas).await? > 0 {
+        let (before, had_gap) = (self.cursor, self.gap.is_open());
+        // The sequence number of garbage may be garbage too, and would hide all later deltas. A new gap may
+        // only be a pointer that was dropped on its way.
+        if self.apply(deltas).await? > 0 || self.gap.is_open() && !had_gap {
             (self.cursor, is_behind) = (before, true);
         }
-        if is_behind { self.catch_up(Pace::Quick).await } else { Ok(()) }
+        if is_behind {
+            self.catch_up(Pace::Quick).await?;
+            self.request_repair().await?;
+        }
+        Ok(())
     }
 
     /// Applies the next deltas, each with its sequence number. Returns the number of those that it
@@ -554,16 +478,23 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         for (sequence, payload) in messages {
             self.cursor = sequence;
             self.tail += MESSAGE + payload.len() as u64;
-            if !self.own.remove(&sequence)
+            if payload.is_empty() {
+                self.gap.request = sequence;
+            } else if !self.own.remove(&sequence)
                 && let Some(payload) = self.fragments.push(sequence, payload, self.latest)
             {
-                match L::Data::parse::<Delta<L::Data>>(&payload) {
+                match Published::decode(&payload) {
                     // An audit finds little else, and need not burden the event loop.
-                    Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
-                    delta => {
-                        deltas.push(delta);
+                    Some(Published { after, delta })
+                        if self.known.covers(delta.events()) && self.held.covers(&after) =>
+                    {
+                        self.held.union(delta.events());
+                    }
+                    Some(published) => {
+                        deltas.push((sequence, published));
                         bytes += payload.len();
                     }
+                    None => skipped += 1,
                 }
             }
             // A long tail would pause the clients.
@@ -575,22 +506,32 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         Ok(skipped + self.apply_batch(deltas).await?)
     }
 
-    /// Applies deltas in one step. Returns the number of those that are malformed, or were refused.
-    async fn apply_batch(&mut self, deltas: Vec<Option<Delta<L::Data>>>) -> Result<usize> {
-        let count = deltas.len();
-        if count == 0 {
+    /// Applies deltas in one step, except those after a gap (rule 17). Returns the number of those that were refused.
+    async fn apply_batch(&mut self, deltas: Vec<(u64, Published<L::Data>)>) -> Result<usize> {
+        if deltas.is_empty() {
             return Ok(0);
         }
-        let applied = self.local.merge(move |replica| {
-            let mut apply = |delta: Delta<L::Data>| {
+        let overdue = self.overdue.clone();
+        let outcomes = self.local.merge(move |replica| {
+            let apply = |(sequence, Published { after, delta }): (u64, Published<L::Data>)| {
                 let events = delta.events().clone();
-                replica.try_apply(delta).ok().map(|_| events)
+                let is_due = replica.has(&after) || replica.has(&events) || overdue.intersects(&events);
+                (sequence, after, events, is_due.then(|| replica.try_apply(delta).is_ok()))
             };
-            deltas.into_iter().flatten().filter_map(&mut apply).collect::<Vec<_>>()
+            deltas.into_iter().map(apply).collect::<Vec<_>>()
         });
-        let applied = applied.await?;
-        applied.iter().for_each(|events| _ = self.held.union(events));
-        Ok(count - applied.len())
+        let mut refused = 0;
+        for (sequence, after, events, is_applied) in outcomes.await? {
+            match is_applied {
+                None => self.gap.withhold(sequence, &events),
+                Some(false) => refused += 1,
+                Some(true) if self.held.covers(&after) => _ = self.held.union(&events),
+                // Other nodes withhold it, so this one publishes it again.
+                Some(true) => {}
+            }
+        }
+        self.gap.fill(&self.held);
+        Ok(refused)
     }
 
     /// Reads the latest pointer, and its snapshot if that has unknown events.
@@ -681,7 +622,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     async fn append(&mut self, delta: Delta<L::Data>) -> Result<bool> {
-        let payload = delta.encode();
+        let after =
+            if L::Data::NEEDS_CAUSAL_ORDER { self.held.difference(&self.named) } else { Version::new() };
+        let payload = Published::encode(after, &delta);
         let is_large = payload.len() > MAX_MESSAGE_BYTES;
         if is_large && self.pointer.as_ref().is_none_or(|pointer| pointer.size < 2 * payload.len() as u64) {
             return Ok(false);
@@ -700,7 +643,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         if is_large && self.session.stream.pointer(self.shard).await?.is_some_and(|it| it.sequence > first) {
             return Err(StreamError::VoidDelta);
         }
+        self.named = self.held.clone();
         self.held.union(delta.events());
+        self.gap.fill(&self.held);
         Ok(true)
     }
 
@@ -755,6 +700,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         // Rule 14: the beginning of a delta must not be purged while its end may still come.
         let covers =
             self.fragments.first_after(self.latest).map_or(self.cursor, |first| self.cursor.min(first - 1));
+        // Rule 17: withheld deltas must stay in the stream.
+        let covers =
+            if self.gap.is_open() { self.pointer.as_ref().map_or(0, |it| it.covers) } else { covers };
         let pointer = Pointer { covers, version, snapshot, size, inline, earlier };
         // The stream may have gone back, or another node may have taken this one for dead.
         if has_parts && stream.count_parts(shard, snapshot).await? != pointer.parts() as usize {

@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{LocalBoxStream, pending, try_unfold, unfold};
-use rejoin::{Codec, Delta, Version};
+use rejoin::Version;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::node::{Node, Shard};
+use super::gap::Published;
 use super::stream::{
     Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
     Subject, stream_of,
@@ -84,7 +85,8 @@ impl Servers {
         let pointer = state.messages(shard, Subject::Pointer).next_back().and_then(Pointer::decode);
         let Pointer { covers, mut version, .. } = pointer.unwrap_or_default();
         let tail = state.messages(shard, Subject::Delta).filter(|message| message.sequence > covers);
-        for delta in tail.flat_map(|message| Delta::<Keys>::decode(&message.payload)) {
+        for Published { delta, .. } in tail.filter_map(|message| Published::<Keys>::decode(&message.payload))
+        {
             version.union(delta.events());
         }
         version

@@ -8,7 +8,7 @@ use rejoin::{Causal, Replica, Version};
 use tokio::time::sleep;
 
 use super::buffer::Buffer;
-use super::shard_sync::{Content, Local, Snapshot, deltas_since, has, join_at_once};
+use super::local::{Content, Local, Snapshot, deltas_since, has, join_at_once};
 use super::stream::{Result, StreamError};
 use crate::keyspace::entry::Keys;
 
@@ -33,6 +33,8 @@ pub(super) fn with_length(slice: &[u8]) -> Vec<u8> {
 }
 
 impl Content for Keys {
+    const NEEDS_CAUSAL_ORDER: bool = true;
+
     fn parse_snapshot(mut bytes: &[u8]) -> Option<Causal<Keys>> {
         let next = || {
             let prefix = bytes.split_off(..PREFIX_BYTES)?.try_into().ok()?;

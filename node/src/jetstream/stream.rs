@@ -62,7 +62,7 @@ pub(crate) enum StreamError {
          directory, or delete the stream {stream} if that was created by mistake"
     )]
     OtherSharding { stream: String, theirs: Sharding, ours: Sharding },
-    #[error("the stream {0} belongs to another program")]
+    #[error("the stream {0} belongs to another program, or to a version of rejoin with another format")]
     Foreign(String),
     #[error("the stream is gone")]
     Gone,
@@ -72,6 +72,8 @@ pub(crate) enum StreamError {
     Rewound,
     #[error("a snapshot was written among the fragments of a delta")]
     VoidDelta,
+    #[error("the engine has lost a write that later ones depend on: start the nodes that may have it")]
+    Gap,
     #[error("the work on a snapshot was given up")]
     Interrupted,
     #[error(
@@ -90,7 +92,7 @@ pub(crate) enum StreamError {
     Node(#[from] Error),
 }
 
-fn describe(shard: usize) -> String {
+pub(super) fn describe(shard: usize) -> String {
     match shard {
         ONLY => "the document".into(),
         CLUSTER => "the shard `cluster`".into(),

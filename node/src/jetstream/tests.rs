@@ -2,17 +2,19 @@
 //! show that its test then fails.
 
 mod damage;
+mod gaps;
 mod store;
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use rejoin::replica::LogBounds;
-use rejoin::{Codec, Replica};
+use rejoin::{Codec, Replica, Version};
 use tokio::time::{Instant, sleep};
 
 use super::breaker::{Times, UPLOAD_TIMEOUT};
 use super::fragments::split;
+use super::gap::Published;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
 use super::snapshots::with_length;
 use super::stream::{MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
@@ -344,7 +346,7 @@ fn the_writes_during_a_slow_snapshot_take_no_further_one() {
 /// Returns the two fragments of a write that no node of the test has.
 fn fragments_of(key: &str) -> [Vec<u8>; 2] {
     let delta = opening(&Servers::new(), RARELY).1.write(key, &vec![b'x'; MAX_MESSAGE_BYTES]);
-    split(delta.encode()).try_into().unwrap()
+    split(Published::encode(Version::new(), &delta)).try_into().unwrap()
 }
 
 #[test]
@@ -578,9 +580,9 @@ fn a_node_returns_after_an_hour_in_which_its_tail_was_purged() {
 fn garbage_among_the_deltas_is_skipped_and_repeated_ones_change_nothing() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, RARELY).await;
-        let old = oslo.write("a", b"old").encode();
+        let old = Published::encode(Version::new(), &oslo.write("a", b"old"));
         write(&oslo, "a", 1).await;
-        for payload in [Vec::new(), vec![0xff; 40], old[..old.len() - 1].to_vec(), old] {
+        for payload in [vec![0], vec![0xff; 40], old[..old.len() - 1].to_vec(), old] {
             servers.state().append(0, Subject::Delta, payload);
         }
         write(&oslo, "b", 1).await;

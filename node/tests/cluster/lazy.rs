@@ -437,6 +437,42 @@ fn rule_15_deleting_the_message_of_a_damaged_snapshot_restores_the_writes_before
 }
 
 #[test]
+fn rule_17_writes_beside_a_lost_message_erase_nothing_and_a_group_skips_nothing() {
+    let engine = Engine::start("gap");
+    let (first, mut client) = engine.node_with("--shards 1");
+    let port = first.port;
+    client.ask("REJOIN.CONSISTENCY quorum 20000");
+    client.ask("XGROUP CREATE jobs workers 0 MKSTREAM");
+    client.ask("EVAL redis.call('SETBIT','bits',0,1);redis.call('XADD','jobs','1-1','job',1) 0");
+    let lost = engine.request_of_stream("MSG.GET", &json!({ "last_by_subj": "rejoin.shards.0.0.delta" }));
+    client.ask("SETBIT bits 1 1");
+    client.ask("XADD jobs 2-1 job 2");
+    first.kill();
+    assert_eq!(
+        engine.request_of_stream("MSG.DELETE", &json!({ "seq": lost["message"]["seq"] }))["success"],
+        true
+    );
+
+    let (second, mut client) = engine.node_with("--shards 1");
+    client.ask("SETBIT bits 2 1");
+    let read = "XREADGROUP GROUP workers ada STREAMS jobs >";
+    assert!(!client.ask(read).contains("2-1"));
+    client.ask("REJOIN.CONSISTENCY quorum 20000");
+    let refusal = client.ask("XLEN jobs");
+    assert!(refusal.contains("has lost a write"), "{refusal}");
+    assert_eq!(metric(&second, "engine_failed"), 1);
+
+    let _first = Node::start_with(&engine.data, port, &[], &["--nats".into(), engine.url()]);
+    eventually(|| {
+        let count = client.ask("BITCOUNT bits");
+        if count == ":3" { Ok(()) } else { Err(count) }
+    });
+    let jobs = client.ask(read);
+    assert!(jobs.contains("1-1") && jobs.contains("2-1"), "{jobs}");
+    assert_eq!(metric(&second, "engine_failed"), 0);
+}
+
+#[test]
 fn rule_16_a_snapshot_removes_the_unfinished_one_of_its_writer() {
     let engine = Engine::start("unfinished");
     let (_node, mut client) = engine.node_with("--shards 1");

@@ -187,7 +187,7 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
         state: format!("{:032x}", state(db)),
         problem: db.keys.disk_error().map(ToString::to_string),
         engine: db.cache.as_ref().map(|cache| EngineStatus {
-            problem: cache.problem().map(ToString::to_string),
+            problem: cache.problem_or_gap().map(ToString::to_string),
             shards: db.keys.sharding().count(),
             open: cache.open_shards(),
             unpublished: cache.unpublished(&db.keys),
@@ -382,7 +382,11 @@ fn metrics_of(db: &Db) -> Metrics {
     all.gauge("waiting_requests", "The requests that wait for other nodes", db.cluster.waiting());
     all.gauge("peers", "The nodes that are connected", db.cluster.peers().len());
     if let Some(cache) = &db.cache {
-        all.gauge("engine_failed", "1 while NATS cannot be used", cache.problem().is_some());
+        all.gauge(
+            "engine_failed",
+            "1 while NATS cannot be used, or lacks a write that later ones wait for",
+            cache.problem_or_gap().is_some(),
+        );
         all.gauge("unpublished_events", "The writes that NATS lacks", cache.unpublished(&db.keys));
         all.counter("skipped_messages", "Unreadable messages", cache.counts.skipped);
         all.gauge("open_shards", "The shards in memory", cache.open_shards());

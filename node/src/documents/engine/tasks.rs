@@ -35,9 +35,10 @@ use super::{Engine, Queues, Slot};
 use crate::config::Serve;
 use crate::error::Cause;
 use crate::jetstream::breaker::{Breaker, FIRST_PAUSE, Session, Times, jittered};
+use crate::jetstream::local::{Content, Local, Report};
 use crate::jetstream::nats::documents::{DOCUMENTS, Kind, Notice};
 use crate::jetstream::nats::{Log, Nats};
-use crate::jetstream::shard_sync::{Content, Local, Report, audit_idle, follow_until_idle, is_intact};
+use crate::jetstream::shard_sync::{audit_idle, follow_until_idle, is_intact};
 use crate::jetstream::stream::{ONLY, Pace, Pointer, Result, Stream, StreamError};
 
 /// The maximum number of documents that are compared or audited at a time. Half may be routine work.
@@ -51,6 +52,9 @@ const MAX_MISSED: u64 = 10_000;
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 impl Content for Document {
+    // The types of the library take their deltas in any order.
+    const NEEDS_CAUSAL_ORDER: bool = false;
+
     fn limits() -> Limits {
         rejoin_net::protocol::link_config().limits
     }
@@ -414,7 +418,7 @@ impl Local for InHub<'_> {
                 self.slot(|slot| slot.unpublished.take_if(|version| held.covers(version)));
             }
             Report::Skipped => warn!(document = self.name, "a message in the engine was skipped"),
-            Report::Failed(_) => {}
+            Report::Failed(_) | Report::Gap(_) => {}
         }
     }
 

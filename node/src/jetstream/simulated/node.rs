@@ -18,7 +18,8 @@ use tokio::time::timeout;
 use super::{Connection, Log, Servers};
 use crate::config::Serve;
 use crate::jetstream::breaker::{Breaker, Times};
-use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
+use crate::jetstream::local::{Local, Report};
+use crate::jetstream::shard_sync::{is_held, keep};
 use crate::jetstream::stream::{Result, SHARDS_IN_STREAM, stream_of};
 use crate::jetstream::sweep::sweep;
 use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
@@ -192,6 +193,7 @@ impl Local for Shard {
     async fn report(&self, report: Report) {
         match report {
             Report::Read(question) => self.answered.set(Some(question)),
+            Report::Gap(_) => self.answered.set(None),
             Report::Held(held) => {
                 // As on a real node, events that the stream loses later take a snapshot.
                 self.replica.borrow_mut().forget(&held);

@@ -1,0 +1,130 @@
+//! Causal delivery from a stream that may lose messages (rule 17).
+//!
+//! ```text
+//! the deltas of a shard    a     (b)     c, after b    request    b    c
+//!                                lost    withheld                 published again
+//! ```
+//!
+//! A node that applied `c` without `b` would show a state that no writer has seen, and act on it: a consumer group would
+//! pass the entry `b`. So each delta names the events that it follows, and a node without these withholds it, as if it
+//! were cut off from that writer. It also appends an empty message, which requests an audit from all nodes. An audit
+//! counts no delta after the gap, so a node that has them publishes them again, in order.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rejoin::{Codec, Delta, Version};
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::local::Content;
+use super::stream::{StreamError, describe};
+use crate::keyspace::entry::Blob;
+
+/// The number of audits after which a lost write is given up, and the later ones are applied without it.
+const MAX_AUDITS: u32 = 5;
+/// The number of waits that may begin within that time. Deltas that are found shortly after others share theirs.
+const MAX_WAITS: u32 = 16;
+
+/// The message with a delta.
+pub(super) struct Published<D: Content> {
+    /// The events of the publisher's previous delta, and those that it has found in the stream since.
+    pub(super) after: Version,
+    pub(super) delta: Delta<D>,
+}
+
+impl<D: Content> Published<D> {
+    pub(super) fn encode(after: Version, delta: &Delta<D>) -> Vec<u8> {
+        (after, Blob::from(delta.encode())).encode()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (after, delta) = <(Version, Blob)>::decode(bytes).ok()?;
+        Some(Published { after, delta: D::parse(&delta)? })
+    }
+}
+
+/// The deltas that a sync task has withheld.
+#[derive(Default)]
+pub(super) struct Gap {
+    withheld: Version,
+    /// The sequence number of the first of them.
+    first: u64,
+    /// The sequence number of the latest request for an audit.
+    pub(super) request: u64,
+}
+
+impl Gap {
+    pub(super) fn is_open(&self) -> bool {
+        !self.withheld.is_empty()
+    }
+
+    /// Returns true if a node has to request the repair.
+    pub(super) fn needs_request(&self) -> bool {
+        self.is_open() && self.request < self.first
+    }
+
+    pub(super) fn withhold(&mut self, sequence: u64, events: &Version) {
+        if !self.is_open() {
+            self.first = sequence;
+        }
+        self.withheld.union(events);
+    }
+
+    /// Forgets the events that the stream has in order now.
+    pub(super) fn fill(&mut self, held: &Version) {
+        if self.is_open() {
+            self.withheld.subtract(held);
+        }
+    }
+}
+
+/// The times since which deltas are withheld. They outlast the sync tasks and the sessions.
+pub(super) struct RepairWaits {
+    timeout: Duration,
+    /// The beginning of the present session.
+    resumed_at: Instant,
+    /// For each shard with a gap, the withheld events in the order in which they were found.
+    shards: BTreeMap<usize, Vec<(Instant, Version)>>,
+}
+
+impl RepairWaits {
+    pub(super) fn new(audit: Duration) -> Self {
+        RepairWaits { timeout: MAX_AUDITS * audit, resumed_at: Instant::now(), shards: BTreeMap::new() }
+    }
+
+    /// Begins a session. The other nodes may have been unable to publish until now, and get the time of one more audit.
+    pub(super) fn resume(&mut self) {
+        self.resumed_at = Instant::now();
+    }
+
+    /// Records the gap of a shard whose tail was read to its end.
+    pub(super) fn update(&mut self, shard: usize, gap: &Gap) {
+        if !gap.is_open() {
+            self.shards.remove(&shard);
+            return;
+        }
+        let waits = self.shards.entry(shard).or_insert_with(|| {
+            warn!("{} waits for up to {} s: {}", describe(shard), self.timeout.as_secs(), StreamError::Gap);
+            Vec::new()
+        });
+        let new = waits.iter().fold(gap.withheld.clone(), |new, (_, known)| new.difference(known));
+        match waits.last_mut() {
+            _ if new.is_empty() => {}
+            Some((since, events)) if since.elapsed() < self.timeout / MAX_WAITS => _ = events.union(&new),
+            _ => waits.push((Instant::now(), new)),
+        }
+    }
+
+    /// Returns the events that have waited in vain.
+    pub(super) fn overdue(&self, shard: usize) -> Version {
+        let mut overdue = Version::new();
+        let waits =
+            self.shards.get(&shard).filter(|_| self.resumed_at.elapsed() >= self.timeout / MAX_AUDITS);
+        let waits = waits.into_iter().flatten();
+        waits
+            .filter(|(since, _)| since.elapsed() >= self.timeout)
+            .for_each(|(_, events)| _ = overdue.union(events));
+        overdue
+    }
+}
