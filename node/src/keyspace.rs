@@ -20,6 +20,7 @@ mod eviction;
 pub(crate) mod expiry;
 mod foreign_increments;
 mod indexing;
+mod large_counters;
 pub(crate) mod lazy_free;
 pub(crate) mod members;
 pub(crate) mod murmur;
@@ -62,6 +63,7 @@ use crate::keyspace::entry::{
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_in, deadline_of};
 use crate::keyspace::foreign_increments::ForeignIncrements;
+use crate::keyspace::large_counters::LargeCounters;
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::packing::Packing;
@@ -126,6 +128,7 @@ pub(crate) struct Keyspace {
     policy: Policy,
     /// The uses of keys, if the policy needs them.
     accesses: Option<Accesses>,
+    large_counters: LargeCounters,
     events: Events,
     stats: Stats,
     last_lookup: Cell<Option<bool>>,
@@ -202,6 +205,7 @@ impl Keyspace {
             muted: Roots::default(),
             policy: Policy::default(),
             accesses: None,
+            large_counters: LargeCounters::default(),
             events: Events::default(),
             stats: Stats::default(),
             last_lookup: Cell::default(),

@@ -124,6 +124,11 @@ impl Cluster {
         self.members().len().saturating_sub(heard.count())
     }
 
+    /// Returns true while the log is kept for a peer that receives a transfer, from this node or from another one.
+    pub(crate) fn has_receiving_peer(&self) -> bool {
+        self.backpressure.backlogs.values().any(|backlog| backlog.credit > 0)
+    }
+
     /// Asks the peers to let their writers wait, or to go on.
     pub(crate) fn pause_peers(&mut self, is_on: bool) {
         for open in self.links.all.values_mut().filter(|open| open.has_room()) {

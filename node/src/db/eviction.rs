@@ -43,6 +43,7 @@ impl Db {
         self.keys.reserve_accesses();
         (self.memory.heap.is_behind, self.memory.heap.is_exhausted) = (false, false);
         let Some(limit) = self.memory.limit().filter(|_| self.keys.is_cache()) else {
+            self.keys.track_large_counters(None);
             self.cluster.pause_peers(false);
             return self.keys.hold_writers(false);
         };
@@ -64,6 +65,22 @@ impl Db {
         self.keys.hold_writers(is_outrun || is_paused);
     }
 
+    /// Evicts a counter that has grown for an absent member, while there is still room for its reset.
+    fn evict_large_counter(&mut self, limit: u64, has_old_expiries: bool) {
+        self.keys.track_large_counters(Some(limit).filter(|_| self.memory.heap.absent > 0));
+        let room = limit.saturating_sub(self.memory.heap.resident());
+        let key = self.keys.counters_beyond(room).find(|key| self.may_evict(key)).cloned();
+        if let Some(key) = key.filter(|_| !has_old_expiries && self.may_write().is_ok()) {
+            self.keys.evict(&key);
+        }
+    }
+
+    fn may_evict(&self, key: &[u8]) -> bool {
+        self.keys.is_merged(key)
+            && !self.keys.is_removing_key(key)
+            && !self.cluster.would_reset(&self.keys, key, &Effect::Overwrite)
+    }
+
     /// Returns true if writers have long been waiting for a peer. The writes of other nodes, and the evictions for
     /// them, may keep the log full.
     fn are_writers_starved(&mut self) -> bool {
@@ -75,10 +92,19 @@ impl Db {
     /// Evicts keys until the allocated bytes are within the budget. Clients have `written` bytes since the last call.
     fn evict_to_budget(&mut self, limit: u64, written: u64) {
         // The slices of an incoming transfer become keys, so old keys make room for them.
-        let (is_sending, is_receiving) = (self.keys.has_transfer(false), self.keys.has_transfer(true));
+        let is_receiving = self.keys.has_transfer(true);
+        // All nodes keep their logs for a receiver, and not only its sender. That explains only a small excess.
+        let keeps_log = self.cluster.has_receiving_peer()
+            && !is_receiving
+            && self.memory.heap.excess(allocated()) < limit / 16;
+        let is_sending = self.keys.has_transfer(false) || keeps_log;
         // The other nodes may have removed an expiry that this one still sees.
         let has_old_expiries =
             self.keys.policy().is_volatile() && self.cluster.lacks_old_writes(&self.keys, is_receiving);
+        self.evict_large_counter(limit, has_old_expiries);
+        // While its clients are held, a node cannot learn which keys are hot.
+        let may_guess =
+            !has_old_expiries && (!self.cluster.is_starting() || self.memory.heap.is_alarmed(limit));
         if !is_receiving {
             self.memory.searched = Blob::EMPTY;
         }
@@ -120,19 +146,17 @@ impl Db {
             }
             let average = allocated() / self.keys.stored().max(1) as u64;
             let n = excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize;
-            let (keys, cluster) = (&self.keys, &self.cluster);
-            let may_go = |key: &Blob| {
-                keys.is_merged(key)
-                    && !keys.is_removing_key(key)
-                    && !cluster.would_reset(keys, key, &Effect::Overwrite)
+            let mut victims = match (is_receiving, may_guess) {
+                (true, _) => self.keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
+                (false, true) => Vec::new(),
+                (false, false) => return,
             };
-            let victims = match (has_old_expiries, is_receiving) {
-                (false, _) => keys.victims(n, may_go),
-                (true, true) => keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
-                (true, false) => return,
-            };
-            let victims = victims.into_iter().filter(|(key, _)| may_go(key));
+            victims.retain(|(key, _)| self.may_evict(key));
+            if victims.is_empty() && may_guess {
+                victims = self.keys.victims(n, |key| self.may_evict(key));
+            }
             let victims: Vec<_> = victims
+                .into_iter()
                 .map(|(key, entry)| (key.clone(), entry.view().removal_weight(), size(key, entry.view())))
                 .collect();
             if victims.is_empty() {

@@ -79,7 +79,7 @@ pub(super) struct HeapBudget {
     pub(super) most_evictable: usize,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
-    /// True during an outgoing transfer, or a merge.
+    /// True during a transfer to a peer, or a merge.
     pub(super) is_transferring: bool,
     /// The bytes that the snapshot owes for the writes above the alarm; `None` while none is written.
     debt: Option<u64>,
@@ -115,6 +115,15 @@ impl HeapBudget {
 
     pub(super) fn excess(&self, allocated: u64) -> u64 {
         self.counted(allocated).saturating_sub(self.bytes())
+    }
+
+    /// Returns the resident memory at the last measurement.
+    pub(super) fn resident(&self) -> u64 {
+        self.last[0]
+    }
+
+    pub(super) fn is_alarmed(&self, limit: u64) -> bool {
+        self.resident() > limit / 100 * ALARM_PERCENT
     }
 
     /// Returns true if the excess takes a quarter of the room between the target and the limit.
@@ -189,7 +198,7 @@ impl HeapBudget {
 
     /// Counts the writes of an iteration, and its bytes of a snapshot. Returns true if writers must wait for further ones.
     pub(super) fn outruns_snapshot(&mut self, limit: u64, written: u64, saved: Option<u64>) -> bool {
-        let owed = if self.last[0] > limit / 100 * ALARM_PERCENT { SAVED_PER_BYTE * written } else { 0 };
+        let owed = if self.is_alarmed(limit) { SAVED_PER_BYTE * written } else { 0 };
         self.debt = saved.map(|saved| (self.debt.unwrap_or(0) + owed).saturating_sub(saved));
         self.debt > Some(limit / 16)
     }

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use rejoin::codec::Packed;
 
 use super::accesses::Accesses;
-use super::database::selectable;
+use super::database::{Database, selectable};
 use super::entry::{Blob, Entry, NEVER, expire};
 use super::expiry::{Index, Slot, TOMBSTONE, deadline_in};
 use super::murmur::murmur;
@@ -65,6 +65,12 @@ impl Keyspace {
         if self.policy.is_volatile() { self.indexes.iter().map(Index::len).sum() } else { self.stored() }
     }
 
+    /// Returns true unless a key is that of an object, or lacks an expiry that the policy needs.
+    pub(super) fn policy_permits(&self, key: &[u8]) -> bool {
+        Database::of(key) != Database::OBJECTS
+            && (!self.policy.is_volatile() || self.indexes[self.of(key)].deadline(key).is_some())
+    }
+
     /// Returns at most `n` entries that may go and that the policy would evict, the worst one first.
     pub(crate) fn victims(&self, n: usize, may_go: impl Fn(&Blob) -> bool) -> Vec<(&Blob, Cow<'_, Entry>)> {
         let expiring_until = |time, n: usize| {
@@ -114,21 +120,28 @@ impl Keyspace {
         found.into_iter().map(|(key, entry)| (key, entry.peek())).collect()
     }
 
-    /// Returns at most `n` entries with an expiry that the sender of the incoming transfer lacks. The search follows
-    /// the slices from `last` on. Random keys come next, since clients create keys behind it.
+    /// Returns at most `n` entries that the sender of the incoming transfer lacks. The search follows the slices from
+    /// `last` on. With a `volatile-` policy, random keys come next, since clients create keys behind it. Any other
+    /// policy takes only keys whose uses are unknown, as after a start.
     pub(crate) fn victims_for_transfer(
         &self,
         n: usize,
         last: &mut Blob,
         visits: &mut usize,
     ) -> Vec<(&Blob, Cow<'_, Entry>)> {
+        let is_volatile = self.policy.is_volatile();
         let is_victim = |key: &Blob, entry: &Packed<Entry>| {
-            let has_expiry = self.indexes[self.of(key)].deadline(key).is_some();
-            if has_expiry && !entry.peek().view().is_large() {
-                self.all[self.of(key)].sender_lacks(key)
-            } else {
-                Some(false)
+            let is_unranked = || self.accesses.as_ref().is_some_and(|accesses| accesses.rank(key) == 0);
+            let is_candidate = self.policy_permits(key) && (is_volatile || is_unranked());
+            if !is_candidate || entry.peek().view().is_large() {
+                return Some(false);
             }
+            let is_lacking = self.all[self.of(key)].sender_lacks(key)?;
+            // The others have kept it, so it may be hot.
+            if !is_lacking && is_unranked() {
+                self.record_use(key);
+            }
+            Some(is_lacking)
         };
         let start = last.clone();
         let receiving = self.busy().find(|keys| keys.transfers().any(|transfer| transfer.is_incoming));
@@ -136,7 +149,7 @@ impl Keyspace {
             receiving.into_iter().flat_map(|keys| after(keys, Some(&start))).map_while(|(key, entry)| {
                 is_victim(key, entry).inspect(|_| last.clone_from(key)).map(|is| (is, key, entry))
             });
-        let drawn = self.draws(selectable).take(SAMPLES * n);
+        let drawn = self.draws(selectable).take(if is_volatile { SAMPLES * n } else { 0 });
         let drawn = drawn.map(|(key, entry)| (is_victim(key, entry) == Some(true), key, entry));
         let visited = in_order.chain(drawn).take(*visits).inspect(|_| *visits -= 1);
         let found: BTreeMap<_, _> =
@@ -262,6 +275,13 @@ mod tests {
         }
         let early = (0..400).filter(|_| keys.victims(8, |_| true)[0].0[1] < 50).count();
         assert!((130..270).contains(&early), "{early}");
+    }
+
+    #[test]
+    fn no_policy_permits_an_object() {
+        let mut keys = Keyspace::new(Sharding::default());
+        keys.set_policy(Policy::AllkeysLru);
+        assert!(keys.policy_permits(b"photo") && !keys.policy_permits(&Database::OBJECTS.key(b"photo")));
     }
 
     #[test]

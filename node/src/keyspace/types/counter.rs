@@ -28,6 +28,7 @@ impl Keyspace {
             add_to_string(entry, by, None);
             Ok(sum)
         })?;
+        self.note_increment(key, None);
         self.notify(b'$', "incrby", key);
         Ok(sum)
     }
@@ -40,6 +41,7 @@ impl Keyspace {
             Some(text) => self.write(key, |entry| rewrite(entry, text.into_bytes())),
             None => self.update(key, |entry| add_to_string(entry, 0, by)),
         }
+        self.note_increment(key, None);
         self.notify(b'$', "incrbyfloat", key);
         Ok(self.text(key)?.unwrap_or_default())
     }

@@ -60,6 +60,7 @@ impl Keyspace {
             entry.more.edit(|more| add_to_field(more, field, (by, None), is_new));
             Ok(sum)
         })?;
+        self.note_increment(key, Some(field));
         self.notify(b'h', "hincrby", key);
         Ok(sum)
     }
@@ -85,6 +86,7 @@ impl Keyspace {
             }
             None => self.update_members(key, |more| add_to_field(more, field, (0, by), is_new)),
         }
+        self.note_increment(key, Some(field));
         self.notify(b'h', "hincrbyfloat", key);
         Ok(self.field(key, field)?.unwrap_or_default())
     }

@@ -139,6 +139,7 @@ impl Keyspace {
                 scores.get(&name).map(Field::score)
             })
         });
+        self.note_increment(key, Some(member));
         if old.is_none() {
             self.signal_ready(key);
         }

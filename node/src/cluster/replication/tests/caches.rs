@@ -79,6 +79,33 @@ fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
 }
 
 #[test]
+fn a_node_that_knows_no_uses_spares_the_keys_that_the_others_have_kept() {
+    let (mut sides, old_ends) = pair();
+    let write = |side: &mut Side, keys: std::ops::Range<u16>| {
+        keys.for_each(|n| side.db.keys.set_string(&n.to_be_bytes(), StringValue::new(&b"page"[..], NEVER)));
+    };
+    write(&mut sides[0], 0..400);
+    (0..3).for_each(|_| exchange(&mut sides, &old_ends));
+    (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
+    (1..400_u16).for_each(|n| sides[0].db.keys.evict(&n.to_be_bytes()));
+    write(&mut sides[0], 400..600);
+    let (ends, mut last) = (ends(&mut sides), Blob::EMPTY);
+    let (mut evicted, mut was_awaited) = (0, false);
+    sides[1].db.keys.set_policy(Policy::AllkeysLfu);
+    for _ in 0..300 {
+        turn(&mut sides, &ends);
+        was_awaited |= sides[0].db.cluster.has_receiving_peer();
+        let keys = &mut sides[1].db.keys;
+        let victims = keys.victims_for_transfer(64, &mut last, &mut 1_000);
+        let victims: Vec<_> = victims.into_iter().map(|(key, _)| key.clone()).collect();
+        evicted += victims.iter().map(|key| keys.evict(key)).count();
+    }
+    assert!(evicted > 200 && was_awaited, "{evicted}, {was_awaited}");
+    assert_eq!(sides[1].db.keys.frequency(&[0, 0]), Some(1), "the kept key counts as used");
+    assert_eq!(sides.map(|side| side.db.keys.len()), [201; 2]);
+}
+
+#[test]
 fn a_node_that_returns_evicts_no_key_whose_expiry_the_others_have_removed() {
     let (mut sides, old_ends) = pair();
     let write = |side: &mut Side, keys: std::ops::Range<u16>| {
