@@ -124,6 +124,13 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "if false { self.pointer",
     ),
     ("rule 17: a request for an audit is ignored", "shard_sync.rs", "self.gap.request > request", "false"),
+    (
+        "rule 17: only the first loss has a request",
+        "gap.rs",
+        "self.missing.union(&missing)",
+        "self.missing.union(&missing) && self.found_at == 0",
+    ),
+    ("rule 17: withheld deltas are not read again", "gap.rs", "self.missing.intersects(held)", "false"),
     ("rule 17: a lost write is never given up", "gap.rs", "since.elapsed() >= self.timeout", "false"),
     (
         "the breaker never opens",

@@ -48,8 +48,10 @@ impl<D: Content> Published<D> {
 #[derive(Default)]
 pub(super) struct Gap {
     withheld: Version,
-    /// The sequence number of the first of them.
-    first: u64,
+    /// The other events that they wait for.
+    missing: Version,
+    /// The sequence number of the delta that has revealed the latest loss.
+    found_at: u64,
     /// The sequence number of the latest request for an audit.
     pub(super) request: u64,
 }
@@ -61,12 +63,19 @@ impl Gap {
 
     /// Returns true if a node has to request the repair.
     pub(super) fn needs_request(&self) -> bool {
-        self.is_open() && self.request < self.first
+        self.is_open() && self.request < self.found_at
     }
 
-    pub(super) fn withhold(&mut self, sequence: u64, events: &Version) {
-        if !self.is_open() {
-            self.first = sequence;
+    /// Returns true if an event has arrived for which deltas wait. Perhaps no node is left to publish those again.
+    pub(super) fn needs_reread(&self, held: &Version) -> bool {
+        self.missing.intersects(held)
+    }
+
+    /// Records a delta, and those of its predecessors that the copy lacks.
+    pub(super) fn withhold(&mut self, sequence: u64, events: &Version, lacking: &Version) {
+        let missing = lacking.difference(&self.withheld);
+        if self.missing.union(&missing) {
+            self.found_at = sequence;
         }
         self.withheld.union(events);
     }
@@ -75,6 +84,9 @@ impl Gap {
     pub(super) fn fill(&mut self, held: &Version) {
         if self.is_open() {
             self.withheld.subtract(held);
+            if !self.is_open() {
+                self.missing = Version::new();
+            }
         }
     }
 }

@@ -320,7 +320,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     /// Exchanges deltas, and notifies `due` when it is time for a routine audit. Ends if there were no
-    /// deltas until then, with true, if it cannot continue without a snapshot, or if a node requests an audit.
+    /// deltas until then, with true, if it cannot continue without a snapshot, if a node requests an audit, or if withheld deltas are due.
     async fn exchange(
         &mut self,
         delivered: impl futures_util::Stream<Item = Delivery>,
@@ -364,7 +364,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                     return Ok(false);
                 }
             }
-            if self.pointer.is_none() || self.gap.request > request {
+            if self.pointer.is_none() || self.gap.request > request || self.gap.needs_reread(&self.held) {
                 return Ok(false);
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
@@ -516,21 +516,26 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             let apply = |(sequence, Published { after, delta }): (u64, Published<L::Data>)| {
                 let events = delta.events().clone();
                 let is_due = replica.has(&after) || replica.has(&events) || overdue.intersects(&events);
-                (sequence, after, events, is_due.then(|| replica.try_apply(delta).is_ok()))
+                let outcome = if is_due {
+                    Ok(replica.try_apply(delta).is_ok())
+                } else {
+                    Err(after.difference(replica.version()))
+                };
+                (sequence, after, events, outcome)
             };
             deltas.into_iter().map(apply).collect::<Vec<_>>()
         });
         let mut refused = 0;
-        for (sequence, after, events, is_applied) in outcomes.await? {
-            match is_applied {
-                None => self.gap.withhold(sequence, &events),
-                Some(false) => refused += 1,
-                Some(true) if self.held.covers(&after) => _ = self.held.union(&events),
+        for (sequence, after, events, outcome) in outcomes.await? {
+            match outcome {
+                Err(lacking) => self.gap.withhold(sequence, &events, &lacking),
+                Ok(false) => refused += 1,
+                Ok(true) if self.held.covers(&after) => _ = self.held.union(&events),
                 // Other nodes withhold it, so this one publishes it again.
-                Some(true) => {}
+                Ok(true) => {}
             }
+            self.gap.fill(&self.held);
         }
-        self.gap.fill(&self.held);
         Ok(refused)
     }
 

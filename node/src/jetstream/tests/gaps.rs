@@ -43,6 +43,32 @@ fn rule_17_a_node_that_finds_a_gap_has_it_repaired_at_once() {
 }
 
 #[test]
+fn rule_17_a_gap_behind_a_repaired_one_has_its_own_request() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        for (lost, later) in [("a", "b"), ("c", "d")] {
+            write(&oslo, lost, 1).await;
+            let sequence = servers.state().messages(0, Subject::Delta).next_back().unwrap().sequence;
+            write(&oslo, later, 1).await;
+            servers.state().remove(0, |_, other| other == sequence);
+            assert_eq!(keys(&*fresh(servers).await), keys(&oslo));
+        }
+    });
+}
+
+#[test]
+fn rule_17_a_lost_write_that_comes_by_a_link_ends_the_wait() {
+    simulate(async |servers| {
+        let (_absent, oslo) = lose_first_write(servers).await;
+        let (_node, rome) = following(servers, RARELY).await;
+        sleep(5 * SECOND).await;
+        rome.replica.borrow_mut().join_ref(oslo.replica.borrow().state());
+        write(&rome, "d", 1).await;
+        within(5 * SECOND, || keys(&rome) == ["a", "b", "c", "d"]).await;
+    });
+}
+
+#[test]
 fn rule_17_a_write_that_no_node_has_is_given_up() {
     simulate(async |servers| {
         drop(lose_first_write(servers).await);
