@@ -146,7 +146,13 @@ impl Interpreter {
         reply: &mut Reply,
     ) -> Result<(), ErrorReply> {
         let (lua, host) = (&self.lua, RefCell::new(host));
-        let list = |words: &[&[u8]]| lua.create_sequence_from(words.iter().map(LuaString::wrap));
+        let list = |words: &[&[u8]]| {
+            // `mlua` pushes a `str` without a reference on its second stack.
+            let text = |word| {
+                str::from_utf8(word).map_or_else(|_| Either::Right(LuaString::wrap(word)), Either::Left)
+            };
+            lua.create_sequence_from(words.iter().copied().map(text))
+        };
         let bytes = keys.iter().chain(args).map(|word| word.len() + 2).sum();
         let outcome = lua.scope(|scope| {
             let call = scope.create_function(|lua, mut args: MultiValue| {

@@ -90,8 +90,12 @@ impl<'a> View<'a> {
     /// Returns the expiries that apply to the value.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
         let since = self.extras.map_or(0, |_| self.last_set_at());
-        let all = self.extras.into_iter().flat_map(|extras| extras.expires_at.values());
-        all.filter(move |deadline| deadline.seen() >= since)
+        self.all_deadlines().filter(move |deadline| deadline.seen() >= since)
+    }
+
+    /// Returns those of former values too. Equal ones may repeat, since finding them takes longer than reading them.
+    fn all_deadlines(self) -> impl Iterator<Item = &'a Deadline> {
+        self.extras.into_iter().flat_map(|extras| extras.expires_at.inner().values())
     }
 
     /// Returns the text of the latest SET, or one that continues it. A concurrent APPEND may have won over it, and
@@ -112,7 +116,7 @@ impl<'a> View<'a> {
 
     /// Returns the time at which the value began.
     pub(crate) fn began(self) -> u64 {
-        let seen = || self.extras?.expires_at.values().map(|deadline| deadline.seen()).max();
+        let seen = || self.all_deadlines().map(Deadline::seen).max();
         match self.text.and_then(winner) {
             Some((time, text)) if text.is_set() => Some(time.millis()),
             Some((time, text)) if text.is_implicit() => seen().max(Some(time.millis())),

@@ -79,7 +79,13 @@ impl PartialOrd for ListPosition {
 impl Ord for ListPosition {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.parts().cmp(&other.parts())
+        match (self, other) {
+            // Nearly all items were pushed, and differ in the integer.
+            (ListPosition::Short(mine, _), ListPosition::Short(theirs, _)) if mine != theirs => {
+                mine.cmp(theirs)
+            }
+            _ => self.parts().cmp(&other.parts()),
+        }
     }
 }
 
