@@ -19,7 +19,7 @@
 //! An iteration sets the time, executes requests and frames, and then calls [`tick`](Db::tick) if one is
 //! due, [`resume`](Db::resume), [`commit`](Db::commit) and [`replicate`](Db::replicate).
 
-mod blocking;
+pub(crate) mod blocking;
 pub(crate) mod budget;
 mod eviction;
 mod fragmentation;
@@ -199,6 +199,7 @@ impl Db {
         }
         self.keys.work(after, true);
         self.keys.pack_some();
+        self.keys.signal_postponed();
         self.waits.wake_held();
         self.waits.wake_behind();
     }

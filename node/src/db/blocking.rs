@@ -8,75 +8,91 @@ use crate::ticket::Ticket;
 
 #[derive(Default)]
 pub(super) struct Blocking {
-    /// The clients that wait for each key, by their ranks. Lower ones are served first.
-    keys: BTreeMap<Blob, BTreeMap<u64, Ticket>>,
+    /// The clients in each queue, by their ranks. Lower ones are served first.
+    queues: BTreeMap<Queue, BTreeMap<u64, Ticket>>,
+    /// All clients, including those that wait for no key, by their deadlines and ranks.
+    deadlines: BTreeMap<(u64, u64), Ticket>,
     last_rank: u64,
-    /// The number of clients, including those that wait for no key.
-    count: usize,
-    /// No wait ends before this monotonic time.
-    first_deadline: u64,
+}
+
+/// The clients that compete for the same members: those of a key, or the readers of one of its consumer groups.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Queue {
+    pub(crate) key: Blob,
+    pub(crate) group: Option<Blob>,
+}
+
+/// The place of a client in its queues.
+pub(crate) struct Wait {
+    pub(crate) queues: Vec<Queue>,
+    /// The monotonic time of the timeout.
+    pub(crate) deadline: u64,
+    pub(crate) rank: u64,
 }
 
 impl Db {
-    /// Adds a client to the queues of some keys, at the end unless it has a rank. Returns its rank.
-    pub(crate) fn block(&mut self, ticket: Ticket, keys: &[Blob], rank: Option<u64>) -> u64 {
+    /// Adds a client to some queues, at the end unless it has a rank.
+    pub(crate) fn block(
+        &mut self,
+        ticket: Ticket,
+        queues: Vec<Queue>,
+        deadline: u64,
+        rank: Option<u64>,
+    ) -> Wait {
         let blocking = &mut self.blocking;
-        (blocking.last_rank, blocking.count) = (blocking.last_rank + 1, blocking.count + 1);
+        blocking.last_rank += 1;
         let rank = rank.unwrap_or(blocking.last_rank);
-        for key in keys {
-            blocking.keys.entry(key.clone()).or_default().insert(rank, ticket);
+        for queue in &queues {
+            blocking.queues.entry(queue.clone()).or_default().insert(rank, ticket);
         }
-        self.keys.set_has_waiters(!blocking.keys.is_empty());
-        rank
+        blocking.deadlines.insert((deadline, rank), ticket);
+        self.keys.set_has_waiters(!blocking.queues.is_empty());
+        Wait { queues, deadline, rank }
     }
 
-    pub(crate) fn unblock(&mut self, keys: &[Blob], rank: u64) {
+    pub(crate) fn unblock(&mut self, wait: &Wait) {
         let blocking = &mut self.blocking;
-        blocking.count -= 1;
-        for key in keys {
-            if let Some(clients) = blocking.keys.get_mut(key)
-                && clients.remove(&rank).is_some()
+        blocking.deadlines.remove(&(wait.deadline, wait.rank));
+        for queue in &wait.queues {
+            if let Some(clients) = blocking.queues.get_mut(queue)
+                && clients.remove(&wait.rank).is_some()
                 && clients.is_empty()
             {
-                blocking.keys.remove(key);
+                blocking.queues.remove(queue);
             }
         }
-        self.keys.set_has_waiters(!blocking.keys.is_empty());
+        self.keys.set_has_waiters(!blocking.queues.is_empty());
     }
 
-    pub(crate) fn record_deadline(&mut self, deadline: u64) {
-        self.blocking.first_deadline = self.blocking.first_deadline.min(deadline);
-    }
-
-    /// Returns true if a wait may have timed out. The caller must then record the remaining deadlines again.
-    pub(crate) fn take_due_deadline(&mut self) -> bool {
-        let is_due = self.blocking.count > 0 && self.blocking.first_deadline <= self.cluster.uptime();
-        if is_due {
-            self.blocking.first_deadline = u64::MAX;
-        }
-        is_due
+    /// Returns the clients whose deadlines have passed.
+    pub(crate) fn timed_out(&self) -> Vec<Ticket> {
+        let over = self.blocking.deadlines.range(..=(self.cluster.uptime(), u64::MAX));
+        over.map(|(_, ticket)| *ticket).collect()
     }
 
     pub(crate) fn blocked_clients(&self) -> usize {
-        self.blocking.count
+        self.blocking.deadlines.len()
     }
 
-    /// Takes the keys that may have gained members while clients wait, each once.
-    pub(crate) fn take_ready_keys(&mut self) -> Vec<Blob> {
-        let Some(mut keys) = self.keys.take_ready() else {
-            return self.blocking.keys.keys().cloned().collect();
-        };
-        keys.retain(|key| self.blocking.keys.contains_key(key));
-        if keys.len() > 1 {
-            let mut seen = HashSet::new();
-            keys.retain(|key| seen.insert(key.clone()));
+    /// Takes the queues of the keys that may have gained members, each once.
+    pub(crate) fn take_ready_queues(&mut self) -> Vec<Queue> {
+        let queues = &self.blocking.queues;
+        let Some(keys) = self.keys.take_ready() else { return queues.keys().cloned().collect() };
+        let (mut ready, mut seen) = (Vec::new(), HashSet::new());
+        for key in &keys {
+            let first = Queue { key: key.clone(), group: None };
+            let all = queues.range(first..).map(|(queue, _)| queue);
+            let mut own = all.take_while(|queue| queue.key == *key).peekable();
+            if own.peek().is_some() && (keys.len() == 1 || seen.insert(key)) {
+                ready.extend(own.cloned());
+            }
         }
-        keys
+        ready
     }
 
-    /// Returns the client that waits for a key and is served next after a rank, with its own rank. Ranks begin at 1.
-    pub(crate) fn next_blocked(&self, key: &Blob, after: u64) -> Option<(u64, Ticket)> {
-        self.blocking.keys.get(key)?.range(after + 1..).next().map(|(rank, ticket)| (*rank, *ticket))
+    /// Returns the client in a queue that is served next after a rank, with its own rank. Ranks begin at 1.
+    pub(crate) fn next_blocked(&self, queue: &Queue, after: u64) -> Option<(u64, Ticket)> {
+        self.blocking.queues.get(queue)?.range(after + 1..).next().map(|(rank, ticket)| (*rank, *ticket))
     }
 }
 
@@ -91,11 +107,14 @@ mod tests {
     #[test]
     fn a_key_is_ready_once_however_often_it_was_written() {
         let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
-        let [a, b] = [b"a", b"b"].map(|key| Blob::from(&key[..]));
-        db.block(Ticket::Task(1), &[a.clone(), b.clone()], None);
+        let queue =
+            |key: &[u8], group: Option<&[u8]>| Queue { key: key.into(), group: group.map(Blob::from) };
+        let [a, b, group] = [queue(b"a", None), queue(b"b", None), queue(b"a", Some(b"workers"))];
+        db.block(Ticket::Task(1), vec![a.clone(), b.clone()], u64::MAX, None);
+        db.block(Ticket::Task(2), vec![group.clone(), queue(b"d", None)], u64::MAX, None);
         for key in [b"b", b"c", b"a"].repeat(10) {
             db.keys.push(key, End::Left, &[b"item"]).unwrap();
         }
-        assert_eq!(db.take_ready_keys(), [b, a]);
+        assert_eq!(db.take_ready_queues(), [b, a, group]);
     }
 }

@@ -2,6 +2,7 @@
 //! wait for, and statistics.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use rejoin::Version;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,8 @@ pub(super) struct Events {
     ready: Vec<Blob>,
     /// True if any key may have.
     are_all_ready: bool,
+    /// The streams that other nodes have changed in this tick, without adding entries.
+    postponed: BTreeSet<Blob>,
 }
 
 impl Events {
@@ -165,6 +168,26 @@ impl Keyspace {
         }
     }
 
+    /// Does the same for a key that other nodes have written since `before`. Most writes to a stream are reads and
+    /// acknowledgements of its groups, and each would visit all blocked readers. Those that end or move a group are rare, and wait for the tick.
+    fn signal_merged(&mut self, key: &Blob, before: &Version) {
+        if !self.events.has_waiters {
+            return;
+        }
+        let shard = self.of(key);
+        let entry = self.find(shard, key).filter(|entry| !entry.is_packed());
+        let stream = entry.and_then(|entry| entry.get().view().stream());
+        if stream.is_some_and(|stream| before.covers(&self.all[shard].token_of(&stream.heads))) {
+            self.events.postponed.insert(key.clone());
+        } else {
+            self.signal_ready(key);
+        }
+    }
+
+    pub(crate) fn signal_postponed(&mut self) {
+        std::mem::take(&mut self.events.postponed).iter().for_each(|key| self.signal_ready(key));
+    }
+
     /// Turns the notifications for the writes of other nodes to a shard off, or on again.
     pub(crate) fn mute(&mut self, shard: usize, is_muted: bool) {
         if is_muted { self.muted.insert(shard) } else { _ = self.muted.remove(shard) }
@@ -183,17 +206,17 @@ impl Keyspace {
             let written = is_searched.then(|| self.written_since(shard, before));
             written.into_iter().flatten().filter(|key| self.has(key)).map(|key| (key, None)).collect()
         });
-        self.notify_merged(touched);
+        self.notify_merged(touched, before);
     }
 
-    /// Records the notifications for keys that other nodes have written, given their former deadlines.
-    pub(super) fn notify_merged(&mut self, touched: Vec<(Blob, Option<u64>)>) {
+    /// Records the notifications for keys that other nodes have written since `before`, given their former deadlines.
+    pub(super) fn notify_merged(&mut self, touched: Vec<(Blob, Option<u64>)>, before: &Version) {
         if !self.events.has_waiters && self.events.classes.is_empty() {
             return;
         }
         // The notifications of the strong keys come with the entries of their log.
         if self.is_sequential {
-            return touched.iter().for_each(|(key, _)| self.signal_ready(key));
+            return touched.iter().for_each(|(key, _)| self.signal_merged(key, before));
         }
         for (key, deadline) in touched {
             // The notification of a hidden key follows when its removal is complete.
@@ -225,7 +248,7 @@ impl Keyspace {
                 Some(Kind::Stream) => (b't', "xadd"),
             };
             self.notify(class, event, &key);
-            self.signal_ready(&key);
+            self.signal_merged(&key, before);
         }
     }
 }

@@ -273,7 +273,7 @@ impl Keyspace {
             self.hidden.remove(key);
             self.remove_seen(key, &seen);
             if self.has(key) {
-                self.notify_merged(vec![(key.into(), None)]);
+                self.notify_merged(vec![(key.into(), None)], &seen);
             }
         }
     }
@@ -530,7 +530,9 @@ impl Keyspace {
             }
             let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
             self.remove_part(key, spared, seen.as_ref());
-            spared += part_len.saturating_sub(len - self.members_of(key));
+            if seen.is_some() {
+                spared += part_len.saturating_sub(len.saturating_sub(self.members_of(key)));
+            }
             left = self.members_of(key).saturating_sub(spared);
             if left + part_len / 2 <= last_left {
                 break;
@@ -669,7 +671,6 @@ impl Keyspace {
             // This removes everything that an unfinished flush would remove.
             self.flushes.remove(&database);
         }
-        self.signal_all_ready();
         for shard in shards {
             let all: Vec<Blob> = database
                 .entries(&self.all[shard], None)
@@ -686,6 +687,7 @@ impl Keyspace {
             for key in &all {
                 self.changes.add(key);
                 self.index(shard, key);
+                self.signal_ready(key);
             }
         }
     }

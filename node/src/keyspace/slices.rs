@@ -467,7 +467,7 @@ impl Keyspace {
         self.rank_later(keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect());
         let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();
         if !self.muted.contains(shard) {
-            self.notify_merged(touched);
+            self.notify_merged(touched, &before);
         }
         self.pack_batch();
         self.signal_usable();

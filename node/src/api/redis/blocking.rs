@@ -1,15 +1,13 @@
 //! Requests that [wait for members](crate::db::Db::block) of a key, such as `BLPOP`.
 
-use std::collections::HashMap;
-
 use super::client::{Blocked, Clients, Session};
 use super::commands::{Call, Command, Flags, StreamWait, deliver, find, would_reset};
 use super::error::ErrorReply;
 use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::db::Db;
+use crate::db::blocking::Queue;
 use crate::error::Error;
-use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
 impl Session {
@@ -20,19 +18,29 @@ impl Session {
         let deadline = deadline.saturating_sub(db.keys.now()).saturating_add(db.cluster.uptime());
         let (rank, deadline) =
             self.tried.take().map_or((None, deadline), |(rank, deadline)| (Some(rank), deadline));
-        let keys: Vec<Blob> = keys.iter().map(|key| (*key).into()).collect();
-        let rank = db.block(self.ticket(), &keys, rank);
-        db.record_deadline(deadline);
-        let pin = db.pin(&command.shards_of(db.keys.sharding(), args));
         let streams = command.has(Flags::AWAITS_STREAM).then(|| StreamWait::of(args));
+        let group = streams.as_ref().and_then(StreamWait::group);
+        let queues = keys.iter().map(|key| Queue { key: (*key).into(), group: group.cloned() });
+        let wait = db.block(self.ticket(), queues.collect(), deadline, rank);
+        let pin = db.pin(&command.shards_of(db.keys.sharding(), args));
         // Strong keys may expire meanwhile.
         self.is_current = false;
-        self.blocked = Some(Blocked { command, args: owned(args), keys, streams, deadline, rank, _pin: pin });
+        self.blocked = Some(Blocked { command, args: owned(args), streams, wait, _pin: pin });
+    }
+
+    /// Signals the keys that have the members for which the client waits. A signal visits all queues of its key.
+    pub(super) fn signal_filled_keys(&self, db: &mut Db) {
+        let Some(Blocked { command, streams, wait, .. }) = &self.blocked else { return };
+        for Queue { key, .. } in &wait.queues {
+            if has_members(db, command, streams.as_ref(), key, 0) {
+                db.keys.signal_ready(key);
+            }
+        }
     }
 
     /// Ends the wait of the client, and returns it.
     pub(super) fn unblock(&mut self, db: &mut Db) -> Option<Blocked> {
-        self.blocked.take().inspect(|blocked| db.unblock(&blocked.keys, blocked.rank))
+        self.blocked.take().inspect(|blocked| db.unblock(&blocked.wait))
     }
 }
 
@@ -44,19 +52,11 @@ impl Blocked {
     }
 }
 
-/// For each consumer group of one stream, the number of reads that travel to the leader and have taken no entries yet.
-type GroupReads = HashMap<Blob, usize>;
-
-/// Returns true if a key has the members for which a request waits.
-fn has_members(
-    db: &Db,
-    command: &Command,
-    streams: Option<&StreamWait>,
-    key: &[u8],
-    reads: &GroupReads,
-) -> bool {
+/// Returns true if a key has the members for which a request waits. Reads of its group that travel to the leader are
+/// about to take `taken` entries.
+fn has_members(db: &Db, command: &Command, streams: Option<&StreamWait>, key: &[u8], taken: usize) -> bool {
     if let Some(streams) = streams {
-        streams.is_over(db, key, streams.group().and_then(|name| reads.get(name)).map_or(0, |count| *count))
+        streams.is_over(db, key, taken)
     } else if command.has(Flags::AWAITS_SORTED) {
         matches!(db.keys.sorted(key), Ok(Some(_)))
     } else {
@@ -69,35 +69,35 @@ impl Clients {
     /// come first. `own` is the slot and the reply of a client that is taken out, and may get notifications.
     pub(super) fn serve_blocked(&mut self, db: &mut Db, mut own: Option<(usize, &mut Reply)>) {
         // Serving a client may write to other keys for which clients wait.
-        while let keys = db.take_ready_keys()
-            && !keys.is_empty()
+        while let queues = db.take_ready_queues()
+            && !queues.is_empty()
         {
-            for key in keys {
-                // A key that is gone already concerns the readers of its consumer groups.
-                let mut was_there = false;
-                // The pops that travel to the leader take no members from these keys yet.
-                let view = db.keys.get(&key).map(|entry| entry.view()).filter(|view| view.stream().is_none());
-                let mut members = view.map_or(usize::MAX, |view| view.len());
-                let (mut reads, mut last) = (GroupReads::new(), 0);
-                while let Some((rank, ticket)) = db.next_blocked(&key, last) {
+            for queue in queues {
+                let (key, group) = (&queue.key, queue.group.clone().map(StreamWait::Group));
+                // The requests that travel to the leader have taken no members yet.
+                let view = db.keys.get(key).map(|entry| entry.view()).filter(|view| view.stream().is_none());
+                let members = view.map_or(usize::MAX, |view| view.len());
+                let (mut taken, mut last) = (0, 0);
+                while let Some((rank, ticket)) = db.next_blocked(&queue, last) {
                     last = rank;
-                    // An earlier client may have taken the last member.
-                    let is_there = db.keys.has(&key);
-                    if std::mem::replace(&mut was_there, is_there) && !is_there
-                        || members == 0 && is_there && db.is_strong()
-                    {
+                    // An earlier client may have taken the last member. The end of its stream concerns a group too.
+                    let has_more = match &group {
+                        Some(group) => group.is_over(db, key, taken),
+                        None => db.keys.has(key) && (taken < members || !db.is_strong()),
+                    };
+                    if !has_more {
                         break;
                     }
-                    members = members.saturating_sub(self.try_again(db, ticket, &key, &mut reads).into());
+                    taken += usize::from(self.try_again(db, ticket, key, taken));
                     deliver(db, self, own.as_mut().map(|(slot, reply)| (*slot, &mut **reply)));
                 }
             }
         }
     }
 
-    /// Tries the request of a client again, if it waits for a key of this type. Returns true if it has sent a pop
-    /// to the leader of the strong keyspace.
-    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8], reads: &mut GroupReads) -> bool {
+    /// Tries the request of a client again, if it waits for a key of this type. Returns true if it has sent the
+    /// request to the leader of the strong keyspace.
+    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8], taken: usize) -> bool {
         let Some(mut client) = self.take_waiting(ticket) else { return false };
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
         let is_gone = client.has_left || client.is_broken || client.session.is_over || db.is_stopping;
@@ -107,30 +107,23 @@ impl Clients {
                 let is_unusable = |key: &[u8]| !db.keys.is_usable(key) || db.keys.is_trimming(key);
                 let are_usable = || !db.keys.may_delay() || !blocked.has_key(is_unusable);
                 !is_gone
-                    && has_members(db, command, streams.as_ref(), key, reads)
+                    && has_members(db, command, streams.as_ref(), key, taken)
                     && are_usable()
                     && !(command.has(Flags::AWAITS_SORTED)
                         && would_reset(db, session.database, &borrowed(args)))
             });
         let must_propose = db.is_strong() && session.blocked.as_ref().is_some_and(|it| it.command.is_write());
-        let mut is_popping = false;
         if must_propose {
             // Until its answer, the client is not blocked. So no timeout can hide an item that it has popped.
             if let Some(blocked) = is_due.then(|| session.unblock(db)).flatten() {
-                (session.tried, is_popping) =
-                    (Some((blocked.rank, blocked.deadline)), blocked.streams.is_none());
-                if let Some(group) = blocked.streams.as_ref().and_then(StreamWait::group) {
-                    *reads.entry(group.clone()).or_default() += 1;
-                }
+                session.tried = Some((blocked.wait.rank, blocked.wait.deadline));
                 self.replied.push(session.slot);
                 let before = reply.bytes.len();
                 Call { db, clients: self, session, reply, args: &borrowed(&blocked.args) }.begin_strong();
                 session.silence(reply, before);
             }
-        } else if is_due
-            && let Some(Blocked { command, args, keys, streams, deadline, rank, _pin }) = session.unblock(db)
-        {
-            session.tried = Some((rank, deadline));
+        } else if is_due && let Some(Blocked { command, args, streams, wait, _pin }) = session.unblock(db) {
+            session.tried = Some((wait.rank, wait.deadline));
             let (args, before) = (borrowed(&args), reply.bytes.len());
             // Another key of the request may be in the middle of a replacement.
             command.all_keys_of(&args).into_iter().flatten().for_each(|key| db.keys.make_readable(key));
@@ -138,10 +131,11 @@ impl Clients {
                 reply.bytes.truncate(before);
                 // The key may still have another type than the command expects. Then the client
                 // continues to wait.
-                if keys.iter().any(|key| has_members(db, command, streams.as_ref(), key, reads)) {
+                let keys: Vec<&[u8]> = wait.queues.iter().map(|queue| &*queue.key).collect();
+                if keys.iter().any(|key| has_members(db, command, streams.as_ref(), key, taken)) {
                     reply.error(&error);
                 } else {
-                    session.block(db, &args, &keys.iter().map(|key| &**key).collect::<Vec<_>>(), deadline);
+                    session.block(db, &args, &keys, wait.deadline);
                 }
             } else if reply.is_too_long {
                 reply.discard(before);
@@ -158,24 +152,17 @@ impl Clients {
             self.replied.push(session.slot);
         }
         self.put(client);
-        is_popping
+        must_propose && is_due
     }
 
     /// Answers the clients whose timeout has passed.
     pub(super) fn time_out_blocked(&mut self, db: &mut Db) {
-        // This runs in every iteration, and a visit to all clients takes time.
-        if !db.take_due_deadline() {
-            return;
-        }
-        let mut over = Vec::new();
-        for client in self.iter_mut() {
-            let Some(blocked) = &client.session.blocked else { continue };
+        for ticket in db.timed_out() {
+            let Some(mut client) = self.take_waiting(ticket) else { continue };
             // A client that is passed over may have its answer already.
-            if blocked.deadline > db.cluster.uptime() || blocked.has_key(|key| db.keys.is_trimming(key)) {
-                db.record_deadline(blocked.deadline);
-            } else {
+            if client.session.blocked.as_ref().is_some_and(|it| !it.has_key(|key| db.keys.is_trimming(key))) {
                 // A wait without keys is a pause, which does not fail.
-                let has_slept = client.session.unblock(db).is_some_and(|blocked| blocked.keys.is_empty());
+                let has_slept = client.session.unblock(db).is_some_and(|it| it.wait.queues.is_empty());
                 let before = client.reply.bytes.len();
                 if has_slept {
                     client.reply.ok()
@@ -183,9 +170,9 @@ impl Clients {
                     client.reply.no_list()
                 }
                 client.session.silence(&mut client.reply, before);
-                over.push(client.session.slot);
+                self.replied.push(client.session.slot);
             }
+            self.put(client);
         }
-        self.replied.extend(over);
     }
 }

@@ -16,6 +16,7 @@ use super::scripts::Scripts;
 use super::statistics::Statistics;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;
+use crate::db::blocking::Wait;
 use crate::db::budget::{ELEMENT_BYTES, FREE_BYTES, Lease, size_of_value};
 use crate::db::request::{Request, ShardList};
 use crate::error::Error;
@@ -255,11 +256,8 @@ fn is_small(view: View<'_>) -> bool {
 pub(super) struct Blocked {
     pub(super) command: &'static Command,
     pub(super) args: Vec<Vec<u8>>,
-    pub(super) keys: Vec<Blob>,
     pub(super) streams: Option<StreamWait>,
-    /// The monotonic time of the timeout.
-    pub(super) deadline: u64,
-    pub(super) rank: u64,
+    pub(super) wait: Wait,
     /// Only open shards receive the writes of other nodes.
     pub(super) _pin: ShardPin,
 }

@@ -254,7 +254,7 @@ impl Call<'_> {
                 let deadline = self.db.keys.now().saturating_add(timeout);
                 self.session.block(self.db, &slices(&args), &slices(&keys), deadline);
                 // A later request may have filled a key already.
-                keys.iter().for_each(|key| self.db.keys.signal_ready(key));
+                self.session.signal_filled_keys(self.db);
             }
             Executed::Resolved(args) => {
                 let Call { db, clients, session, reply, .. } = self;
@@ -356,9 +356,10 @@ impl Executor {
         }
         clients.scripts.offered.clear();
         if let Some(blocked) = session.unblock(db) {
-            let timeout = blocked.deadline.saturating_sub(db.cluster.uptime());
+            let timeout = blocked.wait.deadline.saturating_sub(db.cluster.uptime());
+            let keys = blocked.wait.queues.into_iter().map(|queue| queue.key).collect();
             let rank = self.fairness.enqueue(&awaited, rank, now, timeout);
-            return Executed::Blocked(blobs(&blocked.args), blocked.keys, Wait { rank, timeout });
+            return Executed::Blocked(blobs(&blocked.args), keys, Wait { rank, timeout });
         }
         rank.inspect(|rank| self.fairness.remove(&awaited, *rank));
         Executed::Replied(std::mem::take(&mut reply.bytes).into(), session.database.index() as u8, left)

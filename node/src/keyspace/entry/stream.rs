@@ -24,10 +24,13 @@ use smallvec::SmallVec;
 pub(crate) use self::fields::{Body, Fields};
 pub(crate) use self::id::Id;
 use crate::keyspace::blob::Blob;
+use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
 use crate::keyspace::members::NodeId;
 
 /// The maximum length of the name of a group or a consumer. It is compared for each pending entry.
 pub(crate) const MAX_NAME_BYTES: usize = 4 << 10;
+/// The number of groups that are visited for the size of a stream. One with more is removed in parts anyway.
+const MAX_COUNTED_GROUPS: usize = MAX_REMOVED_MEMBERS;
 
 record! {
     #[derive(Clone, Debug, Codec, Observe)]
@@ -235,10 +238,10 @@ impl Stream {
         (count, lag)
     }
 
-    /// Returns the number of [parts](Self::parts). `O(writers + groups)`.
+    /// Returns the number of [parts](Self::parts). Groups beyond [`MAX_COUNTED_GROUPS`] count as one each.
     pub(crate) fn parts_len(&self) -> usize {
-        let groups = self.groups.iter().map(|(_, group)| group.parts_len());
-        self.len() + groups.sum::<usize>()
+        let contents = self.groups.iter().take(MAX_COUNTED_GROUPS).map(|(_, group)| group.parts_len() - 1);
+        self.len() + self.groups.len() + contents.sum::<usize>()
     }
 
     /// Returns all members, each after those that it contains.

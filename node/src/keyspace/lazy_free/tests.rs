@@ -22,6 +22,24 @@ fn merge(to: &mut Keyspace, from: &Keyspace) {
 }
 
 #[test]
+#[cfg(debug_assertions)]
+fn a_stream_with_many_groups_is_measured_and_removed_in_short_steps() {
+    let mut keys = keyspace();
+    for name in (0..3 * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes) {
+        keys.create_group(KEY, NodeId(1), &name, stream::Mark::default());
+        keys.assign(KEY, &name, b"worker", &Assignment::default());
+    }
+    let visits = rejoin::sim::visits();
+    assert!(keys.is_large(KEY) && rejoin::sim::visits() - visits < 2 * MAX_REMOVED_MEMBERS);
+    keys.hide(KEY);
+    let mut left = usize::MAX;
+    while !keys.remove_some(&KEY.into()) {
+        left = keys.members_of(KEY);
+    }
+    assert!(left <= MAX_REMOVED_MEMBERS, "the last step removes {left}");
+}
+
+#[test]
 fn a_large_removal_keeps_a_write_that_it_has_not_seen() {
     let writes: [fn(&mut Keyspace, &[u8]); 6] = [
         |keys, name| _ = keys.add_members(KEY, &[name]).unwrap(),

@@ -138,6 +138,29 @@ fn a_claim_and_a_history_have_all_entries_with_an_id() {
 }
 
 #[test]
+fn blocked_readers_are_visited_at_once_only_for_new_entries_and_the_end_of_their_stream() {
+    let [mut one, mut other] = [Node::new(), Node::new()];
+    one.db.keys.set_has_waiters(true);
+    for (commands, signals) in [
+        (UNREAD, [true, false]),
+        (READ_X, [false, true]),
+        ("XGROUP SETID s g 0", [false, true]),
+        ("XADD s 9 f b; XACK s g 1", [true, false]),
+        ("DEL s", [true, false]),
+    ] {
+        other.run(commands);
+        one.receive(&other);
+        let at_once = one.db.keys.take_ready();
+        one.db.keys.signal_postponed();
+        let seen = [at_once, one.db.keys.take_ready()].map(|keys| !keys.unwrap().is_empty());
+        assert_eq!(seen, signals, "{commands}");
+    }
+    one.run("SET k v");
+    one.run("SELECT 1; FLUSHDB");
+    assert_eq!(one.db.keys.take_ready(), Some(Vec::new()), "a flush concerns only its keys");
+}
+
+#[test]
 fn what_is_left_of_a_deleted_stream_waits_for_a_purge() {
     let [mut one, mut other] = [Node::new(), Node::new()];
     one.run(UNREAD);
