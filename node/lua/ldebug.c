@@ -213,8 +213,7 @@ static int auxgetinfo (lua_State *L, const char *what, lua_Debug *ar,
       }
       case 'n': {
         ar->namewhat = (ci) ? getfuncname(L, ci, &ar->name) : NULL;
-        /* rejoin: each error of `mlua' has a traceback with these names */
-        if (ar->namewhat == NULL || strlen(ar->name) > 200) {
+        if (ar->namewhat == NULL) {
           ar->namewhat = "";  /* not found */
           ar->name = NULL;
         }
@@ -242,7 +241,9 @@ LUA_API int lua_getinfo (lua_State *L, const char *what, lua_Debug *ar) {
     f = clvalue(func);
     L->top--;  /* pop function */
   }
-  else if (ar->i_ci != 0) {  /* no tail call? */
+  /* rejoin: only the traceback that `mlua' adds to each error asks for "Sln".
+     Nobody reads it, and for a tail call it copies and searches no names. */
+  else if (ar->i_ci != 0 && strcmp(what, "Sln") != 0) {  /* no tail call? */
     ci = L->base_ci + ar->i_ci;
     lua_assert(ttisfunction(ci->func));
     f = clvalue(ci->func);
