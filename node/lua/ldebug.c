@@ -242,8 +242,11 @@ LUA_API int lua_getinfo (lua_State *L, const char *what, lua_Debug *ar) {
     L->top--;  /* pop function */
   }
   /* rejoin: only the traceback that `mlua' adds to each error asks for "Sln".
-     Nobody reads it, and for a tail call it copies and searches no names. */
-  else if (ar->i_ci != 0 && strcmp(what, "Sln") != 0) {  /* no tail call? */
+     Nobody reads it, and for a tail call it copies and searches no names.
+     It pushes a line for each of those, without a check of the stack. */
+  else if (strcmp(what, "Sln") == 0)
+    lua_checkstack(L, LUA_MINSTACK);
+  else if (ar->i_ci != 0) {  /* no tail call? */
     ci = L->base_ci + ar->i_ci;
     lua_assert(ttisfunction(ci->func));
     f = clvalue(ci->func);

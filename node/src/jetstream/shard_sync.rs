@@ -351,7 +351,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             tokio::select! {
                 biased;
                 () = &mut audit => if self.cursor == cursor { return Ok(true) } else { due.notify_one() },
-                () = &mut subscribed => self.catch_up(Pace::Quick).await?,
+                () = &mut subscribed => self.read_and_repair().await?,
                 delivered = delivered.next() => self.receive(delivered.ok_or(StreamError::Unsubscribed)?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
@@ -387,8 +387,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     async fn answer(&mut self, question: u64) -> Result {
-        self.catch_up(Pace::Quick).await?;
-        self.request_repair().await?;
+        self.read_and_repair().await?;
         self.answered = question;
         self.report_answer().await;
         Ok(())
@@ -400,8 +399,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         self.local.report(report(self.answered)).await;
     }
 
-    /// Requests an audit from all nodes, once for each gap. If one of them has the lost write, clients need not notice.
-    async fn request_repair(&mut self) -> Result {
+    /// Catches up, and requests an audit from all nodes, once for each loss. If one of them has the lost write, clients need not notice.
+    async fn read_and_repair(&mut self) -> Result {
+        self.catch_up(Pace::Quick).await?;
         if self.gap.needs_request() {
             self.session.stream.append(self.shard, Subject::Delta, Vec::new()).await?;
             let begun = Instant::now();
@@ -458,15 +458,14 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 break;
             }
         }
-        let (before, had_gap) = (self.cursor, self.gap.is_open());
+        let before = self.cursor;
         // The sequence number of garbage may be garbage too, and would hide all later deltas. A new gap may
         // only be a pointer that was dropped on its way.
-        if self.apply(deltas).await? > 0 || self.gap.is_open() && !had_gap {
+        if self.apply(deltas).await? > 0 || self.gap.needs_request() {
             (self.cursor, is_behind) = (before, true);
         }
         if is_behind {
-            self.catch_up(Pace::Quick).await?;
-            self.request_repair().await?;
+            self.read_and_repair().await?;
         }
         Ok(())
     }

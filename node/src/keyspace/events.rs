@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Keyspace;
 use super::database::Database;
-use super::entry::{Blob, Kind};
+use super::entry::{Blob, Kind, View};
 use super::expiry::TOMBSTONE;
 
 #[derive(Serialize, Deserialize)]
@@ -176,7 +176,8 @@ impl Keyspace {
         }
         let shard = self.of(key);
         let entry = self.find(shard, key).filter(|entry| !entry.is_packed());
-        let stream = entry.and_then(|entry| entry.get().view().stream());
+        let view = entry.map(|entry| entry.get().view()).filter(|view| view.kind() == Some(Kind::Stream));
+        let stream = view.and_then(View::stream);
         if stream.is_some_and(|stream| before.covers(&self.all[shard].token_of(&stream.heads))) {
             self.events.postponed.insert(key.clone());
         } else {

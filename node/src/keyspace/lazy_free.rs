@@ -529,10 +529,16 @@ impl Keyspace {
                 self.edit_seen(key, seen.as_ref(), |entry| entry.text.clear());
             }
             let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
+            let next = self.stream_parts_of(key).nth(spared + part_len);
             self.remove_part(key, spared, seen.as_ref());
-            if seen.is_some() {
-                spared += part_len.saturating_sub(len.saturating_sub(self.members_of(key)));
+            if seen.is_none() {
+                break;
             }
+            // A stream with many groups has no exact length.
+            let passed = next.and_then(|next| self.stream_parts_of(key).position(|part| part == next));
+            spared = passed.unwrap_or_else(|| {
+                spared + part_len.saturating_sub(len.saturating_sub(self.members_of(key)))
+            });
             left = self.members_of(key).saturating_sub(spared);
             if left + part_len / 2 <= last_left {
                 break;
@@ -615,6 +621,10 @@ impl Keyspace {
         self.view(key).map_or(0, View::removal_len)
     }
 
+    fn stream_parts_of(&self, key: &[u8]) -> impl Iterator<Item = Part> {
+        self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts)
+    }
+
     /// Removes the next members of a key from an index on. With `seen`, later facts stay.
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
         let (at, len) = (self.of(key), self.part_len(key, first));
@@ -632,7 +642,6 @@ impl Keyspace {
                 .map(|(name, _)| name.clone())
                 .collect()
         };
-        let stream = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
         // Other nodes may have changed a new string already.
         let pages = if self.overwritten.contains(key) {
             self.view(key).into_iter().flat_map(View::former_pages).take(len).collect()
@@ -645,7 +654,7 @@ impl Keyspace {
             hash: names(&more.hash),
             sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
             list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
-            stream: stream.skip(first).take(len).collect(),
+            stream: self.stream_parts_of(key).skip(first).take(len).collect(),
             pages,
         };
         let long_members = if self.is_cache() { part.split_off_long() } else { Vec::new() };

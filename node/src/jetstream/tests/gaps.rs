@@ -57,6 +57,20 @@ fn rule_17_a_gap_behind_a_repaired_one_has_its_own_request() {
 }
 
 #[test]
+fn rule_17_a_loss_during_a_gap_has_its_own_request() {
+    simulate(async |servers| {
+        drop(lose_first_write(servers).await);
+        let _rome = following(servers, RARELY).await;
+        sleep(10 * SECOND).await;
+        let elsewhere = opening(&Servers::new(), RARELY).1;
+        let [lost, later] = ["x", "y"].map(|key| elsewhere.write(key, b"1"));
+        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
+        sleep(10 * SECOND).await;
+        assert_eq!(servers.state().messages(0, Subject::Delta).filter(|it| it.payload.is_empty()).count(), 2);
+    });
+}
+
+#[test]
 fn rule_17_a_lost_write_that_comes_by_a_link_ends_the_wait() {
     simulate(async |servers| {
         let (_absent, oslo) = lose_first_write(servers).await;

@@ -135,6 +135,7 @@ pub(crate) struct ConsumerContents {
 }
 
 /// A member of a stream, as a removal in several steps counts them.
+#[derive(PartialEq)]
 pub(crate) enum Part {
     Entry(NodeId, Id),
     Pending(Blob, (Id, Blob)),

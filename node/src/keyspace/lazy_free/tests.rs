@@ -31,12 +31,17 @@ fn a_stream_with_many_groups_is_measured_and_removed_in_short_steps() {
     }
     let visits = rejoin::sim::visits();
     assert!(keys.is_large(KEY) && rejoin::sim::visits() - visits < 2 * MAX_REMOVED_MEMBERS);
+    let mut other = keyspace();
+    merge(&mut other, &keys);
     keys.hide(KEY);
+    other.add_entry(KEY, NodeId(2), stream::Id { ms: 1, seq: 1 }, &[b"job", b"x"]);
+    merge(&mut keys, &other);
     let mut left = usize::MAX;
     while !keys.remove_some(&KEY.into()) {
         left = keys.members_of(KEY);
     }
-    assert!(left <= MAX_REMOVED_MEMBERS, "the last step removes {left}");
+    assert!(left <= MAX_REMOVED_MEMBERS + 1, "the last step removes {left}");
+    assert_eq!(keys.members_of(KEY), 1, "the concurrent entry stays");
 }
 
 #[test]
