@@ -24,13 +24,12 @@ use smallvec::SmallVec;
 pub(crate) use self::fields::{Body, Fields};
 pub(crate) use self::id::Id;
 use crate::keyspace::blob::Blob;
-use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
 use crate::keyspace::members::NodeId;
 
 /// The maximum length of the name of a group or a consumer. It is compared for each pending entry.
 pub(crate) const MAX_NAME_BYTES: usize = 4 << 10;
 /// The number of groups that are visited for the size of a stream. One with more is removed in parts anyway.
-const MAX_COUNTED_GROUPS: usize = MAX_REMOVED_MEMBERS;
+const MAX_COUNTED_GROUPS: usize = 4_096;
 
 record! {
     #[derive(Clone, Debug, Codec, Observe)]
