@@ -120,10 +120,13 @@ impl Node {
         self.expect_that(path, |answer| answer == expected);
     }
 
+    #[track_caller]
     pub fn expect_that(&self, path: &str, is_expected: impl Fn(&str) -> bool) {
         let begun = Instant::now();
-        while !is_expected(&self.get(path)) {
-            assert!(begun.elapsed() < Duration::from_secs(30), "{}{path}: {}", self.port, self.get(path));
+        while let answer = self.get(path)
+            && !is_expected(&answer)
+        {
+            assert!(begun.elapsed() < Duration::from_secs(30), "{}{path}: {answer}", self.port);
             std::thread::sleep(Duration::from_millis(20));
         }
     }
