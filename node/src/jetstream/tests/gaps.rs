@@ -14,6 +14,10 @@ async fn lose_first_write(servers: &Servers) -> (Node, Rc<Shard>) {
     (node, oslo)
 }
 
+fn requests(servers: &Servers) -> usize {
+    servers.state().messages(0, Subject::Delta).filter(|message| message.payload.is_empty()).count()
+}
+
 #[test]
 fn rule_17_deltas_wait_for_a_lost_one_and_outlast_snapshots() {
     simulate(async |servers| {
@@ -45,14 +49,16 @@ fn rule_17_a_node_that_finds_a_gap_has_it_repaired_at_once() {
 #[test]
 fn rule_17_a_gap_behind_a_repaired_one_has_its_own_request() {
     simulate(async |servers| {
-        let (_node, oslo) = following(servers, RARELY).await;
-        for (lost, later) in [("a", "b"), ("c", "d")] {
-            write(&oslo, lost, 1).await;
-            let sequence = servers.state().messages(0, Subject::Delta).next_back().unwrap().sequence;
-            write(&oslo, later, 1).await;
-            servers.state().remove(0, |_, other| other == sequence);
-            assert_eq!(keys(&*fresh(servers).await), keys(&oslo));
+        drop(following(servers, RARELY).await);
+        let elsewhere = opening(&Servers::new(), RARELY).1;
+        let [a, b, c, d] = ["a", "b", "c", "d"].map(|key| elsewhere.write(key, b"1"));
+        let [b, d] = [(&a, b), (&c, d)].map(|(lost, later)| Published::encode(lost.events().clone(), &later));
+        // The first gap has had its request and its repair.
+        for payload in [b.clone(), Vec::new(), Published::encode(Version::new(), &a), b, d] {
+            servers.state().append(0, Subject::Delta, payload);
         }
+        let _rome = following(servers, RARELY).await;
+        assert_eq!(requests(servers), 2);
     });
 }
 
@@ -66,19 +72,22 @@ fn rule_17_a_loss_during_a_gap_has_its_own_request() {
         let [lost, later] = ["x", "y"].map(|key| elsewhere.write(key, b"1"));
         servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
         sleep(10 * SECOND).await;
-        assert_eq!(servers.state().messages(0, Subject::Delta).filter(|it| it.payload.is_empty()).count(), 2);
+        assert_eq!(requests(servers), 2);
     });
 }
 
 #[test]
 fn rule_17_a_lost_write_that_comes_by_a_link_ends_the_wait() {
     simulate(async |servers| {
-        let (_absent, oslo) = lose_first_write(servers).await;
         let (_node, rome) = following(servers, RARELY).await;
-        sleep(5 * SECOND).await;
-        rome.replica.borrow_mut().join_ref(oslo.replica.borrow().state());
-        write(&rome, "d", 1).await;
-        within(5 * SECOND, || keys(&rome) == ["a", "b", "c", "d"]).await;
+        let elsewhere = opening(&Servers::new(), RARELY).1;
+        let [lost, later] = ["a", "b"].map(|key| elsewhere.write(key, b"1"));
+        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
+        sleep(10 * SECOND).await;
+        assert!(keys(&rome).is_empty());
+        rome.replica.borrow_mut().apply(lost);
+        write(&rome, "c", 1).await;
+        within(5 * SECOND, || keys(&rome) == ["a", "b", "c"]).await;
     });
 }
 
