@@ -79,13 +79,7 @@ impl PartialOrd for ListPosition {
 impl Ord for ListPosition {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        match (self, other) {
-            // Nearly all items were pushed, and differ in the integer.
-            (ListPosition::Short(mine, _), ListPosition::Short(theirs, _)) if mine != theirs => {
-                mine.cmp(theirs)
-            }
-            _ => self.parts().cmp(&other.parts()),
-        }
+        self.parts().cmp(&other.parts())
     }
 }
 
