@@ -403,11 +403,11 @@ impl<V: Clone + Eq> Dots<V> {
     /// Removes all facts, in types that [combine](Self::fold) settled ones. This also removes those
     /// that were combined here and are still several elsewhere.
     pub fn clear_folded(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) {
-        let is_folded = self.facts.iter().any(|(tag, _)| cx.has_settled(*tag));
-        if let Some(tag) = self.kill(change, cx)
-            && is_folded
-        {
-            cx.sweep(tag);
+        let settled: Few<Tag> =
+            self.facts.iter().map(|(tag, _)| *tag).filter(|tag| cx.has_settled(*tag)).collect();
+        // Only facts of one writer are combined. The whole horizon would name every writer that there ever was.
+        if let Some(tag) = self.kill(change, cx) {
+            settled.into_iter().for_each(|fact| cx.sweep_writer_of(tag, fact));
         }
     }
 

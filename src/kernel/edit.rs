@@ -181,6 +181,9 @@ pub(crate) fn system_time() -> u64 {
 struct Rarely {
     /// The events that sweep.
     sweeping: RefCell<Version>,
+    /// The part of the horizon that they sweep, unless one sweeps all of it.
+    swept: RefCell<Version>,
+    sweeps_all: Cell<bool>,
     tokens: Tokens,
 }
 
@@ -354,20 +357,32 @@ impl<'a> EditContext<'a> {
     pub(super) fn sweep(&self, minted: Tag) {
         if self.horizon.is_some() {
             // Without a horizon, nothing was combined or dropped that the event could not name.
-            self.rarely.get_or_init(Box::default).sweeping.borrow_mut().insert(self.dot(minted));
+            let rarely = self.rarely.get_or_init(Box::default);
+            rarely.sweeping.borrow_mut().insert(self.dot(minted));
+            rarely.sweeps_all.set(true);
         }
+    }
+
+    /// Does the same for the settled events of one fact's writer only.
+    pub(super) fn sweep_writer_of(&self, minted: Tag, settled: Tag) {
+        let (rarely, writer) = (self.rarely.get_or_init(Box::default), self.names.id(settled.slot()));
+        rarely.sweeping.borrow_mut().insert(self.dot(minted));
+        self.horizon
+            .inspect(|horizon| _ = rarely.swept.borrow_mut().insert_run(writer, 1, horizon.last(writer)));
     }
 
     /// Returns the events that sweep, and their horizon.
     #[inline]
-    pub(super) fn sweeping(&self) -> Option<(Version, &'a Arc<Version>)> {
+    pub(super) fn sweeping(&self) -> Option<(Version, Arc<Version>)> {
         if self.rarely.get().is_none() { None } else { self.take_sweeping() }
     }
 
     #[cold]
-    fn take_sweeping(&self) -> Option<(Version, &'a Arc<Version>)> {
-        let events = self.rarely.get()?.sweeping.take();
-        Some(events).filter(|events| !events.is_empty()).zip(self.horizon)
+    fn take_sweeping(&self) -> Option<(Version, Arc<Version>)> {
+        let (rarely, horizon) = self.rarely.get().zip(self.horizon)?;
+        let (events, swept) = (rarely.sweeping.take(), rarely.swept.take());
+        let is_all = rarely.sweeps_all.get() || swept == **horizon;
+        (!events.is_empty()).then(|| (events, if is_all { Arc::clone(horizon) } else { Arc::new(swept) }))
     }
 
     /// Returns the tokens of the transaction, if it has used any.

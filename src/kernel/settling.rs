@@ -137,7 +137,7 @@ impl Settling {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
 pub struct Sweep {
     pub(crate) events: Version,
-    /// Shared with the writer's state and its other deltas.
+    /// If it is the whole one, it is shared with the writer's state and its other deltas.
     pub(crate) horizon: Arc<Version>,
 }
 
@@ -147,7 +147,8 @@ impl Sweep {
         &self.events
     }
 
-    /// Returns the horizon of their writer. A receiver must have seen all of it.
+    /// Returns the horizon of their writer, or where facts are combined, its part for the replicas that had some
+    /// there. A receiver must have seen all of it.
     pub fn horizon(&self) -> &Version {
         &self.horizon
     }

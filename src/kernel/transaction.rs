@@ -8,7 +8,6 @@
 //! ```
 
 use alloc::borrow::Cow;
-use alloc::sync::Arc;
 
 use super::context::Context;
 use super::edit::{Author, EditContext};
@@ -66,7 +65,7 @@ impl<S: DotStore> Transaction<'_, S> {
             self.delta.events.insert_run(self.cx.replica(), first, last);
         }
         if let Some((events, horizon)) = self.cx.sweeping() {
-            self.delta.sweeps.union(Sweeps::one(events, Arc::clone(horizon)));
+            self.delta.sweeps.union(Sweeps::one(events, horizon));
         }
         // Handles that wrote nothing have left empty places, which would be sent.
         self.store.tidy(&mut self.delta.change, &self.cx);

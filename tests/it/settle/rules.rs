@@ -157,6 +157,22 @@ fn a_reset_of_combined_increments_works_where_they_are_separate() {
     assert_eq!(a.state(), b.state());
 }
 
+#[test]
+fn a_reset_names_only_the_replicas_that_have_added() {
+    let (mut a, mut unsettled) = (writer::<Map<u8, Counter>>(1), writer::<Map<u8, Counter>>(2));
+    for id in 3..20 {
+        let (mut other, key) = (writer::<Map<u8, Counter>>(id), u8::from(id < 5));
+        (0..2).for_each(|_| _ = other.edit(|counts| counts.entry(key).add(1)));
+        a.join_ref(other.state());
+    }
+    unsettled.join_ref(a.state());
+    a.settle(&a.version().clone());
+    let reset = a.edit(|counts| counts.remove(&1)).delta;
+    assert!(reset.sweeps().map(|sweep| sweep.horizon()).eq([&up_to(&[(3, 2), (4, 2)])]));
+    unsettled.apply(reset);
+    assert_eq!([0, 1].map(|key| unsettled.get(&key).map(Counter::get)), [Some(30), None]);
+}
+
 /// This is the case in maps, when a key is removed.
 #[test]
 fn removing_a_key_removes_the_combined_increments_in_it() {
