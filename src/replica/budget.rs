@@ -6,7 +6,8 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 /// A number of bytes that the [logs](super::Replica::keep_log) of several replicas share.
 ///
 /// A program with many replicas cannot give each of them a large log. With a budget, the busy ones
-/// use what the others leave.
+/// use what the others leave. A delta counts for at least 48 bytes, so the logs take at most about
+/// four times the budget in memory.
 ///
 /// ```
 /// use rejoin::replica::LogBudget;
@@ -16,10 +17,13 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 /// let mut shops = [(); 100].map(|()| Replica::<OrSet<u32>>::new());
 /// shops.iter_mut().for_each(|shop| shop.share_log(&budget));
 /// (0..5_000).for_each(|n| drop(shops[0].edit(|set| set.insert(n))));
-/// assert!((9_000..=10_000).contains(&shops[0].log_len().1));
+/// assert_eq!(shops[0].log_len().0, 10_000 / 48);
 /// ```
 #[derive(Clone, Debug)]
 pub struct LogBudget(Arc<Account>);
+
+/// The least size of the deltas in a log, on average. An entry takes some 150 bytes beside its own.
+const MIN_DELTA_BYTES: usize = 48;
 
 #[derive(Debug)]
 struct Account {
@@ -64,8 +68,8 @@ impl Share {
     }
 
     /// Records the size of the log.
-    pub(crate) fn set(&mut self, bytes: u64) {
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+    pub(crate) fn set(&mut self, deltas: usize, bytes: u64) {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).max(deltas.saturating_mul(MIN_DELTA_BYTES));
         // Relaxed counts suffice: a log that reads an old one checks again with its next delta.
         let used = &self.budget.0.used;
         if bytes > self.bytes {
@@ -88,7 +92,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.set(0);
+        self.set(0, 0);
         self.budget.0.logs.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -105,7 +109,7 @@ mod tests {
         shops.iter_mut().for_each(|shop| shop.share_log(&budget));
         let write = |shop: &mut Replica<OrSet<u32>>| {
             (0..1_000).for_each(|n| drop(shop.edit_at(n, |set| set.insert(u32::try_from(n).unwrap()))));
-            shop.log_len().1
+            shop.log_len().0 * MIN_DELTA_BYTES
         };
         assert!((900..=1_000).contains(&write(&mut shops[0])));
         let (second, third) = (write(&mut shops[1]), write(&mut shops[2]));

@@ -62,6 +62,8 @@ const MAX_SPARE: usize = 1 << 14;
 
 /// The number of entries for which room is kept after a long log has become short.
 const MIN_CAPACITY: usize = 1 << 10;
+/// The same for a log that shares a budget, perhaps with thousands.
+const MIN_SHARED_CAPACITY: usize = 16;
 /// The length up to which a log is moved for that. Moving tens of thousands of entries is a pause.
 const MAX_MOVED: usize = 1 << 12;
 
@@ -345,7 +347,7 @@ impl<D> Log<D> {
 
     fn trim(&mut self) {
         if let Some(share) = &mut self.share {
-            share.set(self.bytes);
+            share.set(self.entries.len(), self.bytes);
         }
         // Deltas that are not stored stay, because the next record needs them.
         while self.is_too_long()
@@ -353,6 +355,12 @@ impl<D> Log<D> {
             && let Some(entry) = self.entries.pop_front()
         {
             self.forget(&entry);
+            // Each log that has been the busy one would keep room for the whole budget.
+            if self.share.is_some()
+                && self.entries.capacity() / 4 > self.entries.len().max(MIN_SHARED_CAPACITY)
+            {
+                self.entries.shrink_to(2 * self.entries.len());
+            }
         }
     }
 
@@ -385,7 +393,7 @@ impl<D> Log<D> {
         self.events.subtract(&entry.events);
         // Other logs may use the room at once.
         if let Some(share) = &mut self.share {
-            share.set(self.bytes);
+            share.set(self.entries.len(), self.bytes);
         }
     }
 
