@@ -646,7 +646,11 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
 /// Raises some [`registers`] of the text. They are in order.
 pub(crate) fn raise_registers(entry: &mut Handle<'_, Entry>, new: &[Register]) {
     if let Some(&(time, _)) = entry.text.get().and_then(winner).filter(|_| !new.is_empty()) {
-        entry.more.edit(|more| more.rare.edit(|rare| Registers::raise(&mut rare.registers, time, new)));
+        let all = entry.text.get().into_iter().flat_map(|text| text.inner().values());
+        let texts: registers::Times = all.map(|(time, _)| *time).collect();
+        entry
+            .more
+            .edit(|more| more.rare.edit(|rare| Registers::raise(&mut rare.registers, time, &texts, new)));
     }
 }
 

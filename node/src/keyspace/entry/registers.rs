@@ -48,7 +48,7 @@ record! {
 pub(crate) type RegisterList = SmallVec<[Register; 16]>;
 
 /// The times of concurrent texts. Each node that creates a key writes one.
-type Times = SmallVec<[Ticks; 2]>;
+pub(super) type Times = SmallVec<[Ticks; 2]>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
@@ -64,13 +64,14 @@ impl Registers {
         parts.blocks.clear();
     }
 
-    /// Raises some registers, which are in order, of the text with a time.
-    pub(crate) fn raise(registers: &mut Edit<'_, Registers>, time: Ticks, new: &[Register]) {
+    /// Raises some registers, which are in order, of the text with a time. `texts` has the times of all texts.
+    pub(crate) fn raise(registers: &mut Edit<'_, Registers>, time: Ticks, texts: &[Ticks], new: &[Register]) {
         if registers.first(time).map(|list| list.len()).sum::<usize>() + 3 * new.len() < PACKED_BYTES {
             let own = (time, registers.merged_first(time, new));
-            // The write replaces the lists of other texts too, so it repeats them.
+            // The write replaces the lists of other texts too, so it repeats them, unless their text is gone.
             let mut times = BTreeSet::new();
-            times.extend(registers.parts.first.values().map(|(other, _)| *other).filter(|it| *it != time));
+            let all = registers.parts.first.values().map(|(other, _)| *other);
+            times.extend(all.filter(|other| *other != time && texts.contains(other)));
             let others: Vec<_> =
                 times.into_iter().map(|time| (time, registers.merged_first(time, &[]))).collect();
             let first = &mut registers.inner().first;

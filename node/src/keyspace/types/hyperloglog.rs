@@ -87,3 +87,23 @@ fn retain_higher(registers: &mut RegisterList, old: &Sketch<'_>) {
         registers.retain(|(index, value)| old.get(*index) < *value);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn the_registers_of_deleted_values_do_not_pile_up() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        for round in 0..100 {
+            oslo.delete(b"seen");
+            oslo.raise(b"seen", [(round, 1)].into_iter()).unwrap();
+            lima.raise(b"seen", (0..20).map(|index| (index, 2))).unwrap();
+            oslo.all[0].join_ref(lima.all[0].state());
+            lima.all[0].join_ref(oslo.all[0].state());
+        }
+        assert_eq!(oslo.sketch(b"seen").unwrap().unwrap().count(), 1);
+        assert!(oslo.view(b"seen").and_then(|view| view.registers()).unwrap().size() <= 60);
+    }
+}

@@ -24,9 +24,9 @@ use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
 use crate::keyspace::{Keyspace, random};
 
-/// The number of groups that `XGROUP DESTROY` examines, and the size up to which it removes the remains of one.
+/// The number of groups that `XGROUP DESTROY` examines, and the number of parts that it removes of their remains.
 const DRAWN_GROUPS: usize = 4;
-const MAX_LEFT_PARTS: usize = 1_000;
+const MAX_LEFT_PARTS: usize = if cfg!(test) { 40 } else { 4_000 };
 
 /// The entries that a consumer has read or claimed.
 #[derive(Default)]
@@ -119,10 +119,9 @@ impl Keyspace {
         // Reads that were concurrent with the end of a group have left their state. Each end removes some of those.
         let stream = self.stream(key).ok().flatten();
         let drawn = std::iter::from_fn(|| random(&stream?.groups)).take(DRAWN_GROUPS);
-        let left =
-            drawn.filter(|(_, group)| group.creations.is_empty() && group.parts_len() <= MAX_LEFT_PARTS);
-        let parts: Vec<Part> =
-            left.map(|(name, _)| name.clone()).chain([name.into()]).map(Part::Group).collect();
+        let left: BTreeMap<_, _> = drawn.filter(|(_, group)| group.creations.is_empty()).collect();
+        let left = left.into_iter().flat_map(|(name, group)| group.parts(name)).take(MAX_LEFT_PARTS);
+        let parts: Vec<Part> = left.chain([Part::Group(name.into())]).collect();
         self.remove_parts(key, &parts, "xgroup-destroy");
         // Its blocked readers get an error.
         self.signal_ready(key);
@@ -193,13 +192,15 @@ mod tests {
     #[test]
     fn the_remains_of_destroyed_groups_do_not_pile_up() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
-        for name in 0..100 {
+        for name in 0..=u8::MAX {
             oslo.create_group(b"jobs", NodeId(1), &[name], Mark::default());
             lima.all[0].join_ref(oslo.all[0].state());
-            lima.assign(b"jobs", &[name], b"worker", &Assignment::default());
+            let count = if name.is_multiple_of(10) { 2 * MAX_LEFT_PARTS as u128 } else { 0 };
+            let pending = (0..count).map(|id| (Id::from(id), Delivery::default())).collect();
+            lima.assign(b"jobs", &[name], b"worker", &Assignment { pending, ..Assignment::default() });
             oslo.destroy_group(b"jobs", &[name]);
             oslo.all[0].join_ref(lima.all[0].state());
         }
-        assert!((1..10).contains(&oslo.stream(b"jobs").unwrap().unwrap().groups.len()));
+        assert!((1..16).contains(&oslo.stream(b"jobs").unwrap().unwrap().groups.len()));
     }
 }
