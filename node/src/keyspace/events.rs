@@ -34,7 +34,8 @@ pub(super) struct Events {
     ready: Vec<Blob>,
     /// True if any key may have.
     are_all_ready: bool,
-    /// The streams that other nodes have changed in this tick, without adding entries.
+    /// The streams that other nodes have changed in this tick, without adding entries, and the keys whose clients
+    /// were passed over because of a trim.
     postponed: BTreeSet<Blob>,
 }
 
@@ -179,10 +180,15 @@ impl Keyspace {
         let view = entry.map(|entry| entry.get().view()).filter(|view| view.kind() == Some(Kind::Stream));
         let stream = view.and_then(View::stream);
         if stream.is_some_and(|stream| before.covers(&self.all[shard].token_of(&stream.heads))) {
-            self.events.postponed.insert(key.clone());
+            self.postpone_signal(key);
         } else {
             self.signal_ready(key);
         }
+    }
+
+    /// Signals a key at the next tick, or when a trim ends.
+    pub(crate) fn postpone_signal(&mut self, key: &[u8]) {
+        self.events.postponed.insert(key.into());
     }
 
     pub(crate) fn signal_postponed(&mut self) {

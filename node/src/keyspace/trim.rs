@@ -176,7 +176,8 @@ impl Keyspace {
             self.notify_removal(class, event, &key);
         }
         // Blocked clients with this key were passed over, also for their other keys.
-        self.signal_all_ready();
+        self.signal_ready(&key);
+        self.signal_postponed();
     }
 }
 

@@ -173,6 +173,20 @@ fn a_move_that_is_woken_does_not_push_into_a_key_that_is_being_replaced() {
 }
 
 #[test]
+fn a_pop_that_was_passed_over_during_a_trim_gets_the_item_of_its_other_key() {
+    let (data, [port, redis]) = (Data::new("blocking-trimmed"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    let mut writer = Redis::connect(redis);
+    other.ask(&large("RPUSH done"));
+    client.send("BLMOVE jobs done LEFT LEFT 0");
+    await_blocked(&mut other);
+    writer.send("LTRIM done 0 0");
+    while !other.ask("CLIENT LIST").contains("cmd=ltrim") {}
+    other.ask("RPUSH jobs sweep");
+    assert_eq!([client.answer(), other.ask("LRANGE done 0 -1")], ["sweep", "[sweep 0]"]);
+}
+
+#[test]
 #[cfg(unix)]
 fn a_client_that_closes_without_reading_has_its_writes_executed_but_takes_no_item() {
     let (data, [port, redis]) = (Data::new("blocking-reset"), free_ports());

@@ -102,11 +102,16 @@ impl Clients {
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
         let is_gone = client.has_left || client.is_broken || client.session.is_over || db.is_stopping;
         let (session, reply) = (&mut client.session, &mut client.reply);
+        let awaits_trim = db.keys.may_delay()
+            && session.blocked.as_ref().is_some_and(|it| it.has_key(|key| db.keys.is_trimming(key)));
+        if awaits_trim {
+            db.keys.postpone_signal(key);
+        }
         let is_due =
             session.blocked.as_ref().is_some_and(|blocked @ Blocked { command, args, streams, .. }| {
-                let is_unusable = |key: &[u8]| !db.keys.is_usable(key) || db.keys.is_trimming(key);
-                let are_usable = || !db.keys.may_delay() || !blocked.has_key(is_unusable);
+                let are_usable = || !db.keys.may_delay() || !blocked.has_key(|key| !db.keys.is_usable(key));
                 !is_gone
+                    && !awaits_trim
                     && has_members(db, command, streams.as_ref(), key, taken)
                     && are_usable()
                     && !(command.has(Flags::AWAITS_SORTED)
