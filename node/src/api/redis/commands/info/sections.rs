@@ -118,6 +118,7 @@ fn persistence(Call { db, .. }: &Call<'_>, fields: &mut Fields) {
     // The shards are stored in logs that only grow, like the append-only file of Redis.
     fields.add("aof_enabled", 1);
     fields.add("aof_rewrite_in_progress", 0);
+    fields.add("aof_last_bgrewrite_status", status);
     fields.add("aof_last_write_status", status);
 }
 
@@ -138,6 +139,7 @@ fn stats(Call { db, clients, .. }: &Call<'_>, fields: &mut Fields) {
     fields.add("pubsub_channels", db.pubsub.exact.len());
     fields.add("pubsub_patterns", db.pubsub.patterns.len());
     fields.add("pubsubshard_channels", db.pubsub.shards.len());
+    fields.add("latest_fork_usec", 0);
     fields.add("total_error_replies", clients.statistics.errors);
 }
 
@@ -156,6 +158,8 @@ fn cpu(_: &Call<'_>, fields: &mut Fields) {
     let [user, kernel] = system::cpu_seconds();
     fields.add("used_cpu_sys", format!("{kernel:.6}"));
     fields.add("used_cpu_user", format!("{user:.6}"));
+    fields.add("used_cpu_sys_children", "0.000000");
+    fields.add("used_cpu_user_children", "0.000000");
 }
 
 fn commands(call: &Call<'_>, fields: &mut Fields) {
