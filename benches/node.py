@@ -581,7 +581,7 @@ def eviction():
         "`SADD` of 2,000 long members": (lambda n: ("SADD", n, *(b"%d" % at + page[:600] for at in range(2_000))), 1_200_000),
         "`ZADD` of long members to 20 keys": (lambda n: ("ZADD", n % 20, n, b"%d" % n + 4 * page), 4_000),
         "`SET` of 100 kB": (lambda n: ("SET", n, 100 * page), 100_000),
-        "`SET` of 4 MB": (lambda n: ("SET", n, 4_000 * page), 4_000_000),
+        "`SET` of 6 MB": (lambda n: ("SET", n, 6_000 * page), 6_000_000),
         "`SADD` of 60,000 short members": (lambda n: ("SADD", n, *range(60_000)), 3_600_000),
         "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),
     }

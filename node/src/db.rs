@@ -282,7 +282,7 @@ impl Db {
         self.cluster.batch_messages(&mut self.keys);
         self.cache.iter_mut().for_each(|cache| cache.announce(&self.cluster));
         self.cluster.send(&mut self.keys, outbox);
-        self.memory.end_iteration(&self.keys);
+        self.memory.end_iteration(&self.keys, self.cluster.uptime());
     }
 
     /// Returns the time after which there is work, if nothing happens before.

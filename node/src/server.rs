@@ -115,6 +115,7 @@ pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
     }
     log::start(options.log_format, options.log_level);
     file_limit();
+    crate::system::release_free_memory();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime?.block_on(run(options))
 }

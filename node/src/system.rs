@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::sync::OnceLock;
+use std::thread::{self, Thread};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
@@ -12,6 +13,21 @@ static ALLOCATOR: cap::Cap<mimalloc::MiMalloc> = cap::Cap::new(mimalloc::MiMallo
 /// Returns the bytes that are allocated. Unlike [`resident`], they fall as soon as something is freed.
 pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
+}
+
+/// Returns the allocator's free segments to the system, now and in each second from now on. The allocator itself does so
+/// only while it is busy. A thread of its own keeps the event loop from pausing for that.
+pub(crate) fn release_free_memory() {
+    static THREAD: OnceLock<Option<Thread>> = OnceLock::new();
+    let release = || {
+        loop {
+            rejoin_allocator::purge();
+            thread::park_timeout(Duration::from_secs(1));
+        }
+    };
+    let spawn =
+        || Some(thread::Builder::new().name("allocator".into()).spawn(release).ok()?.thread().clone());
+    THREAD.get_or_init(spawn).iter().for_each(Thread::unpark);
 }
 
 /// Turns off transparent huge pages, as Redis does. Their unused parts count as resident memory.

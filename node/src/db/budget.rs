@@ -12,6 +12,8 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
+use rejoin_allocator::{DEFAULT_PURGE_DELAY, set_purge_delay};
+
 use super::Db;
 use super::fragmentation::Fragmentation;
 use super::heap::HeapBudget;
@@ -20,7 +22,7 @@ use crate::jetstream::ShardCache;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::Stream;
 use crate::keyspace::entry::{Blob, View};
-use crate::system::{allocated, disable_huge_pages, resident, resident_code};
+use crate::system::{allocated, disable_huge_pages, release_free_memory, resident, resident_code};
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -41,8 +43,10 @@ const UNCOPIED_BYTES: usize = 64;
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
 /// The claims of an iteration after which each further client has only one request in it.
 const MAX_ITERATION_BYTES: u64 = 8 << 20;
-/// The unit in which the allocator takes memory from the system.
-const SEGMENT_BYTES: usize = 32 << 20;
+/// The mean size of an iteration's events from which on their buffers have pages of their own.
+const MIN_LARGE_EVENT_BYTES: u64 = 16 << 10;
+/// The time for which the allocator keeps such pages for the next large values, in milliseconds.
+const LONG_PURGE_DELAY: u16 = 1_000;
 
 // All threads share the pool, since `--memory` limits the process.
 static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);
@@ -213,6 +217,8 @@ pub(crate) struct Memory {
     fragmentation: Fragmentation,
     /// The logged bytes and events at the end of the last iteration.
     logged: [u64; 2],
+    /// The monotonic time until which large values count as recent.
+    has_large_values_until: u64,
     pub(super) heap: HeapBudget,
     /// The last key that eviction has visited during the incoming transfer.
     pub(super) searched: Blob,
@@ -255,14 +261,30 @@ impl Memory {
     }
 
     /// Releases the claims. It is called when the writes of an iteration are stored and sent.
-    pub(super) fn end_iteration(&mut self, keys: &Keyspace) {
-        (self.heap.before_iteration, self.logged) =
-            (allocated(), [keys.logged_bytes(), keys.logged_events()]);
+    pub(super) fn end_iteration(&mut self, keys: &Keyspace, now: u64) {
+        let (bytes, events) = (keys.logged_bytes(), keys.logged_events());
+        if bytes.saturating_sub(self.logged[0]) / MIN_LARGE_EVENT_BYTES
+            > events.saturating_sub(self.logged[1])
+        {
+            self.has_large_values_until = now + u64::from(LONG_PURGE_DELAY);
+        }
+        (self.heap.before_iteration, self.logged) = (allocated(), [bytes, events]);
         // The writes of other nodes claim nothing.
         let has_grown = || self.limit.is_some() && allocated() > self.allocated + MAX_UNMEASURED_BYTES;
         if self.claimed > MAX_UNMEASURED_BYTES || has_grown() {
             (self.claimed, self.ahead) = (0, 0);
             self.measure();
+        }
+    }
+
+    /// Returns the time for which the allocator keeps free pages, in milliseconds. A page that it has returned to the
+    /// system costs a page fault at its next use, and one that it keeps counts against the limit.
+    fn purge_delay(&self, is_cache: bool, now: u64) -> u16 {
+        match self.limit {
+            Some(limit) if is_cache && self.heap.lacks_room_for_free_pages(limit) => 0,
+            Some(limit) if is_cache || self.measured > limit / 2 => DEFAULT_PURGE_DELAY,
+            _ if now < self.has_large_values_until => LONG_PURGE_DELAY,
+            _ => DEFAULT_PURGE_DELAY,
         }
     }
 
@@ -297,6 +319,7 @@ impl Db {
             }
             let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
             POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
+            set_purge_delay(self.memory.purge_delay(evicts, self.cluster.uptime()));
         }
         // The new limit applies at once, and not after the next measurement.
         self.memory.measure();
@@ -306,12 +329,8 @@ impl Db {
         let memory = &mut self.memory;
         memory.fills_holes = !frees_pages && exceeded.is_some() && memory.has_holes();
         memory.is_full = exceeded.is_some() && !memory.fills_holes;
-        // The allocator returns freed memory to the system only when it frees a further segment. A
-        // node that refuses writes frees none, and would stay full. The block is never touched.
         if exceeded.is_some() {
-            let mut block = Vec::<u8>::new();
-            _ = block.try_reserve_exact(SEGMENT_BYTES);
-            std::hint::black_box(block);
+            release_free_memory();
         }
     }
 
@@ -400,5 +419,31 @@ impl Db {
         self.claim(|_| bytes)?;
         self.memory.ahead = bytes;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_pages_are_kept_for_large_values_only_far_from_the_limit() {
+        const MB: u64 = 1_000_000;
+        // The limit, the resident memory, the largest write, and whether the node evicts.
+        for (limit, measured, write, is_cache, delays) in [
+            (None, 0, MB, false, [LONG_PURGE_DELAY, DEFAULT_PURGE_DELAY]),
+            (Some(100 * MB), 40 * MB, MB, false, [LONG_PURGE_DELAY, DEFAULT_PURGE_DELAY]),
+            (Some(100 * MB), 60 * MB, MB, false, [DEFAULT_PURGE_DELAY; 2]),
+            (Some(100 * MB), 40 * MB, MB, true, [DEFAULT_PURGE_DELAY; 2]),
+            (Some(100 * MB), 40 * MB, 6 * MB, true, [0; 2]),
+        ] {
+            let mut memory = Memory { limit, measured, has_large_values_until: 1, ..Memory::default() };
+            memory.heap.note_write(100 * MB, write);
+            assert_eq!(
+                [0, 1].map(|now| memory.purge_delay(is_cache, now)),
+                delays,
+                "{limit:?}, {measured}, {write}"
+            );
+        }
     }
 }

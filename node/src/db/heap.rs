@@ -145,6 +145,14 @@ impl HeapBudget {
         self.largest_write > limit / SMALL_WRITE_SHARE
     }
 
+    /// Returns true if freed buffers may not fit below the limit: those of large writes, or of the resets of counters that
+    /// have grown for an absent member.
+    pub(super) fn lacks_room_for_free_pages(&self, limit: u64) -> bool {
+        self.largest_write > limit / 100 * (100 - TARGET_PERCENT)
+            || self.absent > 0
+            || self.recent_peak > limit / 100 * ALARM_PERCENT
+    }
+
     /// Returns true if a key should be sampled at a position in the log.
     pub(super) fn takes_sample(&mut self, position: u64) -> bool {
         let is_due = self.peers > 0 && position >= self.next_sample;

@@ -9,9 +9,9 @@ use super::Keyspace;
 use super::entry::{Added, Blob};
 
 /// The memory that a reset takes for each increment, with a margin for the allocator.
-const RESET_BYTES: u64 = 96;
+const RESET_BYTES: u64 = 128;
 /// The share of the limit up to which a reset always has room.
-const SPARE_SHARE: u64 = 16;
+const SPARE_SHARE: u64 = 32;
 
 #[derive(Default)]
 pub(super) struct LargeCounters {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_counter_is_due_once_its_reset_would_exceed_the_free_memory() {
-        const LIMIT: u64 = 1_600 * RESET_BYTES;
+        const LIMIT: u64 = 100 * SPARE_SHARE * RESET_BYTES;
         let writes: [fn(&mut Keyspace) -> bool; 5] = [
             |keys| keys.increment(b"hits", 1).is_ok(),
             |keys| keys.increment_float(b"hits", b"0.5").is_ok(),

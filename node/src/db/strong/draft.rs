@@ -195,7 +195,7 @@ impl Draft {
             self.db.keys.forget(&version);
         }
         settle(&mut self.db.keys, turn.number, 0);
-        self.db.memory.end_iteration(&self.db.keys);
+        self.db.memory.end_iteration(&self.db.keys, self.db.cluster.uptime());
         true
     }
 
