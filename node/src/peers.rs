@@ -67,7 +67,7 @@ pub(crate) const PROTOCOL: &str = "rejoin-link";
 pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 17;
+const VERSION: u8 = 18;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.

@@ -29,8 +29,9 @@ pub(crate) mod stream;
 mod value;
 
 use std::borrow::Cow;
+use std::ops::Bound;
 
-use rejoin::causality::Ticks;
+use rejoin::causality::{Stamp, Ticks};
 use rejoin::codec::Packed;
 use rejoin::kernel::{Boxed, Change, DotMap, Editable, Handle, Newtype};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
@@ -144,8 +145,14 @@ const CHUNKED: u64 = 1 << 62;
 /// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
 /// In place of an expiry it has the time of the `SET` that has begun that value, or 0, shifted left by two bits.
 const CONTINUED: u64 = FILE | 1;
-/// The terms of a text that `PFADD` has created. A continued text leaves that bit free.
-const IMPLICIT: u64 = CONTINUED | 2;
+/// The terms of a text that no client has given: one that `PFADD` has created, or a blank one. A continued text leaves
+/// that bit free. The further bits are a random nonce, for the text's [name](name_of).
+const CREATED: u64 = CONTINUED | 2;
+const BLANK: u64 = CREATED | 4;
+const NONCE_SHIFT: u32 = 3;
+const NONCE_MASK: u64 = (1 << 24) - 1;
+/// The number of a former text's pages that a write of pages removes.
+const MAX_DROPPED_PAGES: usize = 64;
 
 impl StringValue {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
@@ -179,16 +186,24 @@ impl StringValue {
     /// Returns the text of a new HyperLogLog, with its first registers in order. No client has set it, so it
     /// loses against each concurrent text, and cancels no concurrent expiry.
     pub(crate) fn implicit(registers: &[Register]) -> Self {
-        StringValue { bytes: hyperloglog::list(registers.iter().copied()), terms: IMPLICIT }
+        StringValue::created(hyperloglog::list(registers.iter().copied()), CREATED)
+    }
+
+    fn created(bytes: LongBlob, terms: u64) -> Self {
+        StringValue { bytes, terms: terms | fastrand::u64(..=NONCE_MASK) << NONCE_SHIFT }
+    }
+
+    fn is_created(&self) -> bool {
+        self.terms & CREATED == CREATED
     }
 
     fn is_implicit(&self) -> bool {
-        self.terms == IMPLICIT
+        self.terms & BLANK == CREATED
     }
 
     /// Returns true if the text only stands for a string that was created by writing [`pages`].
     pub(crate) fn is_blank(&self) -> bool {
-        self.terms == CONTINUED && self.bytes.is_empty()
+        self.terms & BLANK == BLANK && self.bytes.is_empty()
     }
 
     /// Returns true if the text has begun a value with an expiry of its own, as that of a `SET` does.
@@ -198,7 +213,11 @@ impl StringValue {
 
     /// Returns the time of the `SET` that has begun the value of a text which was written at `time`; 0 if none has.
     fn set_at(&self, time: Ticks) -> u64 {
-        if self.is_set() { time.millis() } else { (self.terms & !(CONTINUED | CHUNKED)) >> 2 }
+        match () {
+            () if self.is_set() => time.millis(),
+            () if self.is_created() => 0,
+            () => (self.terms & !(CONTINUED | CHUNKED)) >> 2,
+        }
     }
 
     /// Returns the bytes without the registers of an implicit text.
@@ -214,6 +233,13 @@ impl StringValue {
         let expires_at = self.terms >> 1 & LATEST;
         if expires_at == 0 || !self.is_set() { NEVER } else { expires_at }
     }
+}
+
+/// Returns the name by which pages and registers refer to a text. Its time alone would not do: another node may create
+/// the key again at the same time, and the parts of the deleted value would apply to that.
+fn name_of((time, text): &(Ticks, StringValue)) -> Ticks {
+    let nonce = if text.is_created() { text.terms >> NONCE_SHIFT & NONCE_MASK } else { 0 };
+    Ticks::new(time.get() ^ nonce).unwrap_or(*time)
 }
 
 /// Returns the one of concurrent texts that readers see, with its time.
@@ -409,11 +435,25 @@ impl<'a> View<'a> {
         self.large().map(|large| &large.pages).filter(|pages| !pages.is_empty())
     }
 
-    /// Returns the changed pages of texts that were replaced. No reader sees them.
+    /// Returns the changed pages of texts that were replaced. No reader sees them. It skips the pages of the others.
     pub(crate) fn former_pages(self) -> impl Iterator<Item = (Base, u16)> {
-        let texts = move || self.text.into_iter().flat_map(|texts| texts.inner().values());
-        let pages = self.pages().into_iter().flatten().map(|(page, _)| *page);
-        pages.filter(move |((base, _), _)| texts().all(|(time, _)| time != base))
+        let mut after = Bound::Unbounded;
+        std::iter::from_fn(move || {
+            loop {
+                let (&(base, index), _) =
+                    self.pages()?.range::<(Base, u16)>((after, Bound::Unbounded)).next()?;
+                let is_former = self.names().all(|name| name != base.0);
+                after = Bound::Excluded((base, if is_former { index } else { u16::MAX }));
+                if is_former {
+                    return Some((base, index));
+                }
+            }
+        })
+    }
+
+    /// Returns the [names](name_of) of all concurrent texts.
+    fn names(self) -> impl Iterator<Item = Ticks> {
+        self.text.into_iter().flat_map(|texts| texts.inner().values()).map(name_of)
     }
 
     fn paged(self) -> Option<Text<'a>> {
@@ -576,7 +616,7 @@ pub(crate) fn edit_stream<R>(
 
 /// Removes everything.
 pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
-    entry.text.clear();
+    clear_text(entry);
     entry.extras.clear();
     entry.more.clear();
 }
@@ -587,9 +627,18 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
     if !view(entry).leaves_tombstone() {
         return clear(entry);
     }
-    entry.text.clear();
+    clear_text(entry);
     clear_increments(entry);
     entry.more.clear();
+}
+
+/// Removes the text. If it has parts, the clock passes its time, so that the next text here gets another [name](name_of).
+#[inline]
+fn clear_text(entry: &mut Handle<'_, Entry>) {
+    if let Some(&(time, _)) = entry.text.get().filter(|_| view(entry).has_pages()).and_then(winner) {
+        entry.text.edit(|text| _ = text.stamp_above(Stamp::new(time, text.replica())));
+    }
+    entry.text.clear();
 }
 
 /// Replaces a text by one that was made from it, as by `APPEND`. The expiry stays, and so does one
@@ -606,9 +655,12 @@ pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>)
 
 /// Does the same, but leaves the parts of the former text.
 pub(crate) fn rewrite_text(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
-    let terms = CONTINUED | view(entry).last_set_at() << 2;
+    let text = match (bytes.into(), view(entry).last_set_at()) {
+        (bytes, 0) if bytes.is_empty() => StringValue::created(bytes, BLANK),
+        (bytes, set_at) => StringValue { bytes, terms: CONTINUED | set_at << 2 },
+    };
     carry_over(entry);
-    write_text(entry, StringValue { bytes: bytes.into(), terms });
+    write_text(entry, text);
     clear_increments(entry);
 }
 
@@ -622,11 +674,17 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
         return rewrite(entry, text.patched(patches));
     }
     let (pages, expires_at) = (text.patched_pages(patches, granularity), old.expires_at());
-    if old.written().is_none() || old.has_increments() || old.has_registers() {
+    let is_sum =
+        old.has_increments() && old.added().and_then(|added| added.to(&text.get(0..text.len()))).is_some();
+    if old.written().is_none() || is_sum || old.has_registers() && Sketch::of(old).is_ok() {
         // Pages apply to a text that was set, and not to one that is computed.
         rewrite(entry, text.into_bytes().into_owned());
-    } else if expires_at != NEVER {
-        repeat_expiry(entry, expires_at);
+    } else {
+        drop(text);
+        drop_unread(entry);
+        if expires_at != NEVER {
+            repeat_expiry(entry, expires_at);
+        }
     }
     let bases = entry.text.get().map(bases_of).unwrap_or_default();
     let Some((base, others)) = bases.split_last() else { return };
@@ -643,11 +701,25 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
     });
 }
 
+/// Removes what concurrent writes to a former value have left beside a text that is no number and no HyperLogLog: its
+/// increments, its registers, and some of its pages.
+fn drop_unread(entry: &mut Handle<'_, Entry>) {
+    let pages: Vec<_> = view(entry).former_pages().take(MAX_DROPPED_PAGES).collect();
+    if view(entry).has_increments() {
+        clear_increments(entry);
+    }
+    if view(entry).registers().is_some() || !pages.is_empty() {
+        entry.more.edit(|more| {
+            more.rare.edit(|rare| Registers::clear(&mut rare.registers));
+            more.large.edit(|large| pages.iter().for_each(|page| _ = large.pages.remove(page)));
+        });
+    }
+}
+
 /// Raises some [`registers`] of the text. They are in order.
 pub(crate) fn raise_registers(entry: &mut Handle<'_, Entry>, new: &[Register]) {
-    if let Some(&(time, _)) = entry.text.get().and_then(winner).filter(|_| !new.is_empty()) {
-        let all = entry.text.get().into_iter().flat_map(|text| text.inner().values());
-        let texts: registers::Times = all.map(|(time, _)| *time).collect();
+    if let Some(time) = entry.text.get().and_then(winner).filter(|_| !new.is_empty()).map(name_of) {
+        let texts: registers::Times = view(entry).names().collect();
         entry
             .more
             .edit(|more| more.rare.edit(|rare| Registers::raise(&mut rare.registers, time, &texts, new)));

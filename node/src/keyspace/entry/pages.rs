@@ -26,7 +26,7 @@ use rejoin::{LwwRegister, element};
 use smallvec::SmallVec;
 
 use super::chunks::{CHUNK_BYTES, Written};
-use super::{Blob, LargeText, StringValue, winner};
+use super::{Blob, LargeText, StringValue, name_of, winner};
 
 /// The maximum number of bytes of a string: as many as the indices of pages allow.
 pub(crate) const MAX_STRING_BYTES: usize = PAGE_BYTES << u16::BITS;
@@ -37,7 +37,7 @@ pub(super) const PAGE_BYTES: usize = 1_024;
 /// The pages, by the text to which they apply, and their index.
 pub(crate) type Pages = DotMap<(Base, u16), LwwRegister<Page>>;
 
-/// Names a text by its time and its fingerprint. Two nodes can set different texts at the same time.
+/// Names a text by its [time](name_of) and its fingerprint. Two nodes can set different texts at the same time.
 pub(crate) type Base = (Ticks, u32);
 
 element! {
@@ -94,7 +94,7 @@ pub(crate) fn rewritten_bytes(len: usize, patches: usize) -> usize {
 
 /// Returns the texts whose pages readers see, in order. There are several if nodes have created the string concurrently.
 pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<[Base; 1]> {
-    let base = |(time, text): &(Ticks, StringValue)| (*time, text.bytes.fingerprint());
+    let base = |text: &(Ticks, StringValue)| (name_of(text), text.1.bytes.fingerprint());
     let mut bases = SmallVec::new();
     match winner(texts) {
         Some((_, text)) if text.is_blank() => {

@@ -47,7 +47,7 @@ record! {
 /// Some registers. Most writes have few, and need no allocation.
 pub(crate) type RegisterList = SmallVec<[Register; 16]>;
 
-/// The times of concurrent texts. Each node that creates a key writes one.
+/// The [times](super::name_of) of concurrent texts. Each node that creates a key writes one.
 pub(super) type Times = SmallVec<[Ticks; 2]>;
 
 #[derive(Debug, Default)]
@@ -171,14 +171,14 @@ pub(crate) struct Sketch<'a> {
 impl<'a> Sketch<'a> {
     /// Fails if the value is no string, or not that of a HyperLogLog.
     pub(crate) fn of(view: View<'a>) -> Result<Self, Error> {
-        let Some((text, written)) = view.text.zip(view.written()) else {
+        let Some(written) = view.written() else {
             return Err(if view.has_increments() { Error::NotHyperLogLog } else { Error::WrongType });
         };
         let paged = view.in_pages();
         let has_changed_text = paged.is_some();
         // A sparse string has at most two bytes for each register, so more of a long text need not be copied.
         let bytes = paged.map_or(written.base().into(), |text| text.get(0..3 * DENSE_BYTES).to_vec().into());
-        let times = text.inner().values().map(|(time, _)| *time).collect();
+        let times = view.names().collect();
         Ok(Sketch { text: Run::decode(bytes)?, times, view, registers: view.registers(), has_changed_text })
     }
 

@@ -162,3 +162,87 @@ fn a_write_keeps_the_expiry_of_any_merged_value() {
         }
     }
 }
+
+fn set_bits(keys: &mut Replica<Keys>, now: u64, at: usize, byte: u8) {
+    keys.edit_at(now, |keys| write(keys, b"k", |entry| patch(entry, &[(at, &[byte])], Granularity::Bits)));
+}
+
+fn with_key(keys: &mut Replica<Keys>, now: u64, change: impl FnOnce(&mut Handle<'_, Entry>)) {
+    keys.edit_at(now, |keys| write(keys, b"k", change));
+}
+
+fn view_of(keys: &Replica<Keys>) -> View<'_> {
+    keys.get(&b"k"[..]).unwrap().get().view()
+}
+
+#[test]
+fn a_value_that_is_created_at_the_time_of_a_deleted_one_gets_none_of_its_parts() {
+    type Write = fn(&mut Handle<'_, Entry>, u16);
+    let page: Write = |entry, at| patch(entry, &[(at.into(), b"x")], Granularity::Bits);
+    let register: Write = |entry, at| raise_registers(entry, &[(at, 1)]);
+    // Only the node that has deleted a text which a client has set knows its time.
+    let cases: [(Write, Write, usize); 3] = [
+        (|_, _| {}, page, 2),
+        (|entry, _| set(entry, StringValue::implicit(&[])), register, 2),
+        (|entry, _| set(entry, StringValue::new(&b"a"[..], NEVER)), page, 1),
+    ];
+    for (create, add, creator) in cases {
+        let mut nodes = [(); 3].map(|()| Replica::<Keys>::new());
+        let begin = |keys: &mut Replica<Keys>, at| {
+            with_key(keys, 1, |entry| {
+                create(entry, 0);
+                add(entry, at);
+            });
+        };
+        let mut expected = Replica::new();
+        begin(&mut expected, 7);
+        begin(&mut nodes[0], 1);
+        let [writer, deleter, third] = &mut nodes;
+        deleter.join_ref(writer.state());
+        with_key(deleter, 1, delete);
+        third.join_ref(deleter.state());
+        with_key(writer, 2, |entry| add(entry, 2));
+        let [writer, creator] = nodes.get_disjoint_mut([0, creator]).unwrap();
+        begin(creator, 7);
+        writer.join_ref(creator.state());
+        assert_eq!(view_of(writer).read(), view_of(&expected).read());
+    }
+}
+
+#[test]
+fn the_unread_parts_of_a_former_value_do_not_make_an_append_undo_a_deletion() {
+    let writes: [fn(&mut Handle<'_, Entry>); 2] = [
+        |entry| entry.extras.edit(|extras| add(&mut extras.added, 1, None)),
+        |entry| {
+            set(entry, StringValue::implicit(&[]));
+            raise_registers(entry, &[(1, 1)]);
+        },
+    ];
+    for concurrent in writes {
+        let mut keys = two();
+        with_key(&mut keys[0], 1, |entry| set(entry, StringValue::new(vec![b'x'; 6_000], NEVER)));
+        with_key(&mut keys[1], 1, concurrent);
+        merge(&mut keys);
+        with_key(&mut keys[0], 2, delete);
+        with_key(&mut keys[1], 2, |entry| patch(entry, &[(6_000, b"y")], Granularity::Bytes));
+        assert_eq!(get(&keys[1], b"k").len(), 6_001);
+        merge(&mut keys);
+        assert_eq!(view_of(&keys[0]).kind(), None);
+    }
+}
+
+#[test]
+fn writes_remove_the_pages_of_a_former_value() {
+    let mut keys = two();
+    set_bits(&mut keys[0], 1, 0, 1);
+    merge(&mut keys);
+    with_key(&mut keys[0], 2, delete);
+    set_bits(&mut keys[0], 3, 0, 2);
+    with_key(&mut keys[1], 2, |entry| patch(entry, &[(0, &vec![7; 100 << 10])], Granularity::Bytes));
+    merge(&mut keys);
+    let pages = [0, 1].map(|_| {
+        set_bits(&mut keys[0], 4, 1, 1);
+        view_of(&keys[0]).pages().unwrap().len()
+    });
+    assert_eq!((pages, get(&keys[0], b"k").as_bytes()), ([101 - MAX_DROPPED_PAGES, 1], &[2, 1][..]));
+}

@@ -556,7 +556,11 @@ fn a_string_replaces_the_pages_of_another_in_parts() {
             left.push(here.members_of(KEY));
         }
         left.dedup();
-        assert_eq!(left, [3, 2, 1, 0].map(|parts| parts * MAX_REMOVED_MEMBERS + 1));
+        // That write has removed some of the old pages too.
+        assert_eq!(
+            left.iter().map(|len| (len - 1).div_ceil(MAX_REMOVED_MEMBERS)).collect::<Vec<_>>(),
+            [3, 2, 1, 0]
+        );
     }
 }
 

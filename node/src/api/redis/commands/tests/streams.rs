@@ -64,6 +64,7 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
         "s 1-0 f a",
     ),
     (UNREAD, ["XGROUP DESTROY s g; XGROUP CREATE s g 1", READ_X], "XPENDING s g", "1 1-0 1-0 x 1"),
+    (UNREAD, ["DEL s; XGROUP CREATE s g 0 MKSTREAM", READ_X], "XPENDING s g", "1 1-0 1-0 x 1"),
     (UNREAD, ["XGROUP DESTROY s g", "XGROUP SETID s g 0"], "XINFO GROUPS s", ""),
     (
         "XGROUP CREATE s g 0 MKSTREAM; XADD s 5 f a",
