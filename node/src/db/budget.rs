@@ -7,7 +7,7 @@
 //! | data that a write adds                       | [`Db::claim`] | 1.5 times `--memory`      |
 //!
 //! A command asks before it allocates anything that can exceed both its arguments and the values
-//! that it reads.
+//! that it reads. A script gets more of both kinds [after a removal](let_script_move).
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -32,8 +32,13 @@ const MAX_LEASE_BYTES: usize = 512 << 20;
 /// The least size of the pool has room for the largest string.
 const MIN_POOL_BYTES: usize = 80 << 20;
 const MAX_POOL_BYTES: usize = 2 << 30;
-/// The size that each lease of a script gets in any case.
-const MIN_SCRIPT_BYTES: usize = 16 << 20;
+/// The size that each lease of a script gets in any case, and the answer of a transaction after a write.
+pub(crate) const GUARANTEED_BYTES: usize = 16 << 20;
+/// The bytes by which such answers may exceed the pool while they are not sent.
+pub(crate) const MAX_EXCESS_BYTES: usize = 32 << 20;
+/// The multiple of the limit up to which a script may write once it has removed something. Lua holds a quarter of
+/// the limit, and the estimate for moving that is up to nine times as much.
+const MOVING_SCRIPT_FACTOR: u64 = 4;
 /// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
 /// their buffers leave behind as they grow.
 pub(crate) const COPIES: u64 = 4;
@@ -56,6 +61,8 @@ static EVICTS: AtomicBool = AtomicBool::new(false);
 thread_local! {
     /// The size to which each lease can grow even if the pool is empty.
     static GUARANTEED: Cell<usize> = const { Cell::new(0) };
+    /// True once the running script has removed something.
+    static IS_MOVING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Returns true if capacity that is never written is free. Eviction counts it, and would make room for it.
@@ -83,13 +90,27 @@ pub(crate) fn excess() -> usize {
     LEASED.load(Relaxed).saturating_sub(pool())
 }
 
+/// Lets each lease of this thread grow to a size even if the pool is empty, until the next call.
+pub(crate) fn guarantee(bytes: usize) {
+    GUARANTEED.set(bytes.min(MAX_LEASE_BYTES));
+}
+
 /// Runs a script, whose leases can grow even if the pool is empty. Other clients must not stop it between
 /// two of its writes, and only one runs at a time.
 pub(crate) fn as_script<R>(work: impl FnOnce() -> R) -> R {
-    GUARANTEED.set(MIN_SCRIPT_BYTES);
+    let before = GUARANTEED.replace(GUARANTEED.get().max(GUARANTEED_BYTES));
     let result = work();
-    GUARANTEED.set(0);
+    GUARANTEED.set(before);
+    IS_MOVING.set(false);
     result
+}
+
+/// Raises the limits of the running script after a removal. It may have the only copy of some values now, as when it
+/// moves the jobs of a queue, and those would be lost if it were stopped.
+pub(crate) fn let_script_move() {
+    if !IS_MOVING.replace(true) {
+        guarantee(2 * Lease::default().limit());
+    }
 }
 
 /// A share of the pool, until it is dropped.
@@ -188,7 +209,11 @@ pub(crate) fn size_of_value(view: View<'_>) -> usize {
 /// Does the same, but measures only the first members of a collection.
 pub(crate) fn size_from_samples(view: View<'_>, samples: usize) -> usize {
     let members = view.set().into_iter().flat_map(|set| set.iter());
-    let items = view.list().into_iter().flat_map(|items| items.iter()).map(|(_, item)| item.value().len());
+    let items = view
+        .list()
+        .into_iter()
+        .flat_map(|items| items.iter())
+        .map(|(at, item)| at.size() + item.value().len());
     let fields = [view.hash(), view.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
     let fields = fields.map(|(name, value)| name.len() + value.value().len());
     let parts = fields.chain(view.stream().into_iter().flat_map(Stream::sizes));
@@ -360,7 +385,12 @@ impl Db {
         } else {
             0
         };
-        let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve() + reusable);
+        let ceiling = if IS_MOVING.get() {
+            limit.saturating_mul(MOVING_SCRIPT_FACTOR)
+        } else {
+            limit.saturating_add(limit / 2)
+        };
+        let ceiling = ceiling.saturating_add(self.reserve() + reusable);
         let fits = |memory: &Memory| bytes <= ceiling.saturating_sub(memory.measured + memory.claimed);
         if !fits(&self.memory) {
             self.correct_claims();

@@ -137,11 +137,16 @@ fn a_large_value_that_is_named_many_times_is_refused() {
     ] {
         assert_refused(&client.ask(command));
     }
-    client.ask("MULTI");
-    (0..1_000).for_each(|_| assert_eq!(client.ask("SMEMBERS set"), "+QUEUED"));
-    client.ask("DEL text");
-    assert!(client.ask("EXEC").starts_with("-ERR the transaction was executed"));
-    assert_eq!(client.ask("EXISTS text"), ":0");
+    for (first, answer, exists) in
+        [("GET n", "-EXECABORT", ":1"), ("PERSIST n", "-ERR the transaction was executed", ":0")]
+    {
+        client.ask("MULTI");
+        client.ask(first);
+        (0..1_000).for_each(|_| assert_eq!(client.ask("SMEMBERS set"), "+QUEUED"));
+        client.ask("DEL text");
+        assert!(client.ask("EXEC").starts_with(answer), "{first}");
+        assert_eq!(client.ask("EXISTS text"), exists);
+    }
 
     let reads = r#"{"method": "GET", "path": "/v1/sets/set"}, "#.repeat(1_000);
     let batch = format!(r#"[{reads}{{"method": "DELETE", "path": "/v1/keys/hash"}}]"#);
@@ -240,6 +245,27 @@ fn a_script_is_not_stopped_for_memory_that_it_has_freed_again() {
     let script = "for\ti=1,3e4\tdo\tredis.call('copy','k',i)end";
     assert!(client.ask(&format!("EVAL {script} 0")).contains("OOM"));
     assert!(peak(&node) < 160, "{}", peak(&node));
+}
+
+/// Laravel's queue does this with its delayed jobs.
+#[test]
+fn a_script_that_has_removed_jobs_is_not_stopped_before_it_has_pushed_them() {
+    let data = Data::new("moving-script");
+    let (node, _, mut client) = limited(&data);
+    let job = "x".repeat(10_000);
+    client.ask("CONFIG SET maxmemory 160mb");
+    (0..3_500).for_each(|n| assert_eq!(client.ask(&format!("ZADD delayed 1 {n}{job}")), ":1"));
+    client.ask("CONFIG SET maxmemory 100mb");
+    let script = "local due = redis.call('zrange', 'delayed', 0, -1) redis.call('zremrangebyrank', 'delayed', 0, -1) \
+        for _, job in ipairs(due) do redis.call('rpush', 'ready', job) end return #due";
+    assert_eq!(client.ask(&format!("EVAL {} 0", script.replace(' ', "\t"))), ":3500");
+    // The garbage of its later calls does not stop it either.
+    let script = "redis.call('lpop','ready')local\ta={}for\ti=1,60\tdo\ta[i]=('x'):rep(1e6+i)end\treturn#a";
+    assert_eq!(client.ask(&format!("EVAL {script} 0")), ":60");
+    // A removal does not lift the limit.
+    let script = "redis.call('lpop','ready')for\ti=1,1e3\tdo\tredis.call('copy','ready',i)end";
+    assert!(client.ask(&format!("EVAL {script} 0")).contains("OOM"));
+    assert!(peak(&node) < 400, "{}", peak(&node));
 }
 
 #[test]
@@ -353,6 +379,41 @@ fn a_script_returns_the_job_that_it_has_popped_beyond_the_limit() {
     assert!(client.ask("EVAL return(redis.call('lindex','jobs',0)) 0").ends_with("answer is too long"));
     let answer = client.ask("EVAL return(redis.call('lpop','jobs')) 0");
     assert!(answer == job, "{answer:.100}");
+}
+
+#[test]
+fn a_transaction_loses_no_job_when_other_clients_have_taken_the_memory() {
+    let data = Data::new("transaction-answer");
+    let (_node, redis, mut client) = limited(&data);
+    let job = "x".repeat(3_000_000);
+    (0..2).for_each(|_| _ = client.ask(&format!("RPUSH jobs {job}")));
+    let _other = take_budget(redis, &mut client);
+    let mut execute = |commands: &[&str]| {
+        client.ask("MULTI");
+        commands.iter().for_each(|command| assert_eq!(client.ask(command), "+QUEUED"));
+        client.ask("EXEC").replace(&job, "job")
+    };
+    assert!(execute(&["LRANGE jobs 0 0", "LTRIM jobs 1 -1"]).starts_with("-EXECABORT"));
+    assert_eq!(
+        execute(&["LPOP jobs", "LRANGE jobs 0 0", "LTRIM jobs 1 -1", "LLEN jobs"]),
+        "[job [job] +OK :0]"
+    );
+}
+
+#[test]
+fn a_consumer_takes_over_pending_entries_on_a_node_that_they_have_filled() {
+    let data = Data::new("pending");
+    let (_node, _, mut client) = limited(&data);
+    for command in
+        ["XADD s 1-1 a b", "XADD s 1-2 a b", "XGROUP CREATE s g 0", "XGROUP CREATECONSUMER s g two"]
+    {
+        client.ask(command);
+    }
+    client.ask("XREADGROUP GROUP g one COUNT 1 STREAMS s >");
+    client.ask("CONFIG SET maxmemory 1mb");
+    assert_refused(&client.ask("XREADGROUP GROUP g one STREAMS s >"));
+    assert_eq!(client.ask("XAUTOCLAIM s g two 0 0 JUSTID"), "[0-0 [1-1] []]");
+    assert_eq!(client.ask("XREADGROUP GROUP g two STREAMS s 0"), "[[s [[1-1 [a b]]]]]");
 }
 
 #[test]

@@ -389,8 +389,9 @@ fn no_subcommand(call: &mut Call<'_>) -> Outcome {
 impl Call<'_> {
     /// Runs a command without any checks.
     pub(super) fn execute(&mut self, command: &Command) -> Outcome {
-        // A single write returns a value once. A transaction can repeat that without an end.
-        self.reply.is_vital = command.kind == Kind::Write && !self.session.is_in_transaction;
+        // A single write returns a value once. A transaction can repeat that without an end, unless the write removes it.
+        self.reply.is_vital =
+            command.kind == Kind::Write && (!self.session.is_in_transaction || command.has(Flags::POPS));
         let outcome = (command.run)(self);
         self.reply.is_vital = false;
         outcome

@@ -234,6 +234,7 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
     let (bytes, is_resp3) = (Vec::with_capacity(64), Run::with(lua, |run| run.is_resp3));
     let mut reply = Reply { bytes, is_resp3, ..Reply::default() };
     host(&words, &mut reply).map_err(|message| Refusal::of(&message))?;
+    Run::allow_garbage(lua)?;
     let value = || resp::value(lua, &mut &reply.bytes[..]);
     // A number and a missing string take no memory in Lua.
     if matches!(reply.bytes[..], [b':', ..] | [b'$', b'-', ..]) {

@@ -11,13 +11,13 @@ use super::{
     Args, COUNTED_AFTER_ONE, Call, Command, Flags, Kind, Outcome, execute_admitted, find, no_subcommand,
     other, read, subcommands, whole, with_keys, write,
 };
-use crate::api::redis::lua::{Deadline, STOPPED};
+use crate::api::redis::lua::STOPPED;
 use crate::api::redis::parser::Parts;
 use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
-use crate::db::budget::{ELEMENT_BYTES, Lease, excess, pool};
+use crate::db::budget::{ELEMENT_BYTES, Lease, MAX_EXCESS_BYTES, excess, let_script_move, pool};
 use crate::error::Error;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::Blob;
@@ -51,8 +51,6 @@ const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that w
 
 /// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
 const MAX_NEEDED_SHARDS: usize = 64;
-/// The bytes by which the unsent answers of scripts that have written may exceed the memory for requests.
-const MAX_EXCESS_BYTES: usize = 32 << 20;
 
 /// The commands about the connection or the server that a script may run.
 const ALLOWED: [&str; 11] = [
@@ -226,7 +224,11 @@ impl<'a, 'b> Host<'a, 'b> {
         // As in Redis, a full node does not stop a script halfway.
         self.is_admitted |= command.is_write();
         if self.call.db.keys.writes() != writes {
-            self.call.session.script_deadline.iter().for_each(Deadline::record_write);
+            let is_removal = command.has(Flags::FREES);
+            self.call.session.script_deadline.iter().for_each(|deadline| deadline.record_write(is_removal));
+            if is_removal {
+                let_script_move();
+            }
         }
         Ok(())
     }

@@ -17,8 +17,14 @@ pub(super) const COMMANDS: &[Command] = &[
     write("rpush", -3, ONE, |call| push(call, End::Right, false)).grows(Growth::Items).with(Flags::QUICK),
     write("lpushx", -3, ONE, |call| push(call, End::Left, true)).grows(Growth::Items),
     write("rpushx", -3, ONE, |call| push(call, End::Right, true)).grows(Growth::Items),
-    write("lpop", -2, ONE, |call| pop(call, End::Left)).with(Flags::FREES).with(Flags::QUICK),
-    write("rpop", -2, ONE, |call| pop(call, End::Right)).with(Flags::FREES).with(Flags::QUICK),
+    write("lpop", -2, ONE, |call| pop(call, End::Left))
+        .with(Flags::FREES)
+        .with(Flags::POPS)
+        .with(Flags::QUICK),
+    write("rpop", -2, ONE, |call| pop(call, End::Right))
+        .with(Flags::FREES)
+        .with(Flags::POPS)
+        .with(Flags::QUICK),
     read("llen", 2, ONE, len),
     read("lrange", 4, ONE, get_range),
     read("lindex", 3, ONE, get),
@@ -40,13 +46,16 @@ pub(super) const COMMANDS: &[Command] = &[
         .with(Flags::AWAITS_LIST),
     write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_LIST),
     write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_LIST),
-    write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)).with(Flags::FREES),
+    write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)).with(Flags::FREES).with(Flags::POPS),
     write("blmpop", -5, super::COUNTED_AFTER_ONE, |call| pop_from_any(call, 2))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_LIST),
 ];
 

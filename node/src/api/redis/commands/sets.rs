@@ -22,7 +22,7 @@ pub(super) const COMMANDS: &[Command] = &[
     read("smismember", -3, ONE, contains_each),
     read("smembers", 2, ONE, members),
     read("srandmember", -2, ONE, any),
-    write("spop", -2, ONE, pop).with(Flags::FREES),
+    write("spop", -2, ONE, pop).with(Flags::FREES).with(Flags::POPS),
     write("smove", 4, TWO, move_).with(Flags::MOVES),
     read("sinter", -2, ALL, |call| combine(call, Combined::Intersection)),
     read("sunion", -2, ALL, |call| combine(call, Combined::Union)),

@@ -50,17 +50,22 @@ pub(super) const COMMANDS: &[Command] = &[
         .with(Flags::FREES),
     write("zremrangebylex", 4, ONE, |call| ranges::remove(call, By::Name, "zremrangebylex"))
         .with(Flags::FREES),
-    write("zpopmin", -2, ONE, |call| ranges::pop(call, false)).with(Flags::FREES),
-    write("zpopmax", -2, ONE, |call| ranges::pop(call, true)).with(Flags::FREES),
+    write("zpopmin", -2, ONE, |call| ranges::pop(call, false)).with(Flags::FREES).with(Flags::POPS),
+    write("zpopmax", -2, ONE, |call| ranges::pop(call, true)).with(Flags::FREES).with(Flags::POPS),
     write("bzpopmin", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, false))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_SORTED),
     write("bzpopmax", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, true))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_SORTED),
-    write("zmpop", -4, super::COUNTED, |call| ranges::pop_from_any(call, 1)).with(Flags::FREES),
+    write("zmpop", -4, super::COUNTED, |call| ranges::pop_from_any(call, 1))
+        .with(Flags::FREES)
+        .with(Flags::POPS),
     write("bzmpop", -5, super::COUNTED_AFTER_ONE, |call| ranges::pop_from_any(call, 2))
         .with(Flags::FREES)
+        .with(Flags::POPS)
         .with(Flags::AWAITS_SORTED),
     read("zunion", -3, super::COUNTED, |call| combined::read(call, Combined::Union)),
     read("zinter", -3, super::COUNTED, |call| combined::read(call, Combined::Intersection)),

@@ -9,7 +9,7 @@ use super::subcommands::Subcommands;
 use super::{Args, Call, Outcome, Split, positive};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
-use crate::db::budget::COPIES;
+use crate::db::budget::{COPIES, ELEMENT_BYTES};
 use crate::db::request::ShardList;
 use crate::keyspace::coalescing::MAX_COALESCED_BYTES;
 use crate::keyspace::database::Database;
@@ -65,6 +65,8 @@ pub(crate) struct Flags(u32);
 impl Flags {
     /// A write that frees memory. It is executed when the memory is full.
     pub(super) const FREES: Flags = Flags(1);
+    /// Returns the values that it removes.
+    pub(super) const POPS: Flags = Flags(1 << 20);
     /// A write that frees about as much as it adds. It is executed then too, but claims the memory for its copy.
     pub(super) const MOVES: Flags = Flags(1 << 16);
     /// A write that [frees](Self::FREES) memory, except with a subcommand that begins with `CREATE`.
@@ -305,10 +307,11 @@ impl Command {
     }
 
     /// Returns the memory that a removal or an expiry takes until the end of its request. Unlike other writes, these
-    /// claim none, but their deltas repeat the names.
+    /// claim none, but their deltas repeat the names. A short name takes less than its removal frees.
     pub(super) fn unclaimed_bytes(&self, args: Args<'_>) -> usize {
         let is_unclaimed = self.kind == Kind::Write && self.has(Flags::FREES) && !self.has(Flags::SCRIPT);
-        if is_unclaimed { args.iter().map(|word| word.len() * COPIES as usize).sum() } else { 0 }
+        let bytes = |word: &&[u8]| word.len().saturating_sub(ELEMENT_BYTES) * COPIES as usize;
+        if is_unclaimed { args.iter().map(bytes).sum() } else { 0 }
     }
 
     /// Returns the positions of the keys among the arguments.

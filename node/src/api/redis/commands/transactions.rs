@@ -5,7 +5,7 @@ use super::{
 };
 use crate::api::redis::client::Transaction;
 use crate::api::redis::error::ErrorReply;
-use crate::db::budget::Lease;
+use crate::db::budget::{GUARANTEED_BYTES, Lease, MAX_EXCESS_BYTES, excess, guarantee};
 use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -15,6 +15,9 @@ pub(super) const COMMANDS: &[Command] = &[
     control("watch", -2, watch).keys(ALL).with(Flags::NO_TOUCH),
     other("unwatch", 1, unwatch),
 ];
+
+/// The room for the answer of each request that returns no value.
+const SHORT_ANSWER_BYTES: usize = 32;
 
 fn multi(call: &mut Call<'_>) -> Outcome {
     if call.session.transaction.is_some() {
@@ -83,11 +86,39 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     }
     // The checks were no uses of their keys, but the requests are.
     call.db.keys.end_command();
-    call.reply.list(transaction.requests.len());
     call.session.is_in_transaction = true;
-    for request in &transaction.requests {
-        let args = borrowed(request);
-        let before = call.reply.bytes.len();
+    let is_executed = execute_all(call, &transaction.requests);
+    guarantee(0);
+    (call.session.is_in_transaction, call.session.script_bytes) = (false, 0);
+    call.db.memory.end_transaction();
+    if is_executed { Ok(()) } else { Err(abort(Error::RequestTooLarge).into()) }
+}
+
+/// Executes the requests of a transaction. Returns false if its answer has become too long while all were reads.
+///
+/// After a write, the answer may be all that is left of a value, as with `LRANGE` and `LTRIM`. So it has room from then on,
+/// even if other clients have taken all memory for requests.
+fn execute_all(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> bool {
+    let start = call.reply.bytes.len();
+    // The length that the answer may reach in any case; `None` while all requests were reads.
+    let mut guaranteed = None;
+    call.reply.list(requests.len());
+    for request in requests {
+        let Some(command) = find(&request[0]) else { continue };
+        // A read is useless once the answer is lost.
+        if call.reply.is_too_long && command.kind == Kind::Read {
+            continue;
+        }
+        let (args, before) = (borrowed(request), call.reply.bytes.len());
+        let room = || {
+            before
+                + SHORT_ANSWER_BYTES * requests.len()
+                + if excess() < MAX_EXCESS_BYTES { GUARANTEED_BYTES } else { 0 }
+        };
+        if command.kind != Kind::Read {
+            guaranteed.get_or_insert_with(room);
+        }
+        guarantee(guaranteed.unwrap_or(0));
         let mut inner = Call {
             db: &mut *call.db,
             clients: &mut *call.clients,
@@ -95,17 +126,18 @@ fn exec(call: &mut Call<'_>) -> Outcome {
             reply: &mut *call.reply,
             args: &args,
         };
-        // A read is useless once the answer is lost.
-        if let Some(command) = find(&request[0])
-            && !(inner.reply.is_too_long && command.kind == Kind::Read)
-            && let Err(message) = execute(&mut inner, command)
-        {
+        if let Err(message) = execute(&mut inner, command) {
             // As in Redis, the other requests are executed although one has failed.
             call.reply.bytes.truncate(before);
             call.reply.error(&message);
         }
+        if command.has(Flags::POPS) {
+            guaranteed = guaranteed.map(|bytes| bytes + call.reply.bytes.len().saturating_sub(before));
+        }
+        if call.reply.is_too_long && guaranteed.is_none() {
+            call.reply.discard(start);
+            return false;
+        }
     }
-    (call.session.is_in_transaction, call.session.script_bytes) = (false, 0);
-    call.db.memory.end_transaction();
-    Ok(())
+    true
 }

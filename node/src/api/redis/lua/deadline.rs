@@ -13,6 +13,8 @@ use crate::system::{allocated, thread_time};
 const MAX_PERIODS: u32 = 10;
 /// The growth of the heap after which a script gets no further one. All its writes stay in memory until it ends.
 const MAX_GROWTH_BYTES: u64 = 512 << 20;
+/// The same after a removal. Values that it moves are in Lua, in two entries of the log, and in their new key.
+const MAX_MOVING_BYTES: u64 = 3 * MAX_GROWTH_BYTES;
 
 /// The time after which the CPU time begins to count. Most scripts end earlier, and need no system call.
 const UNCOUNTED: Duration = Duration::from_millis(1);
@@ -29,25 +31,39 @@ struct Period {
     /// The earliest moment of that. Reading the CPU time takes a system call.
     earliest: Instant,
     has_written: bool,
-    /// The allocated bytes from which on no further period begins.
-    max_bytes: u64,
+    has_removed: bool,
+    /// The allocated bytes at the beginning.
+    bytes: u64,
+}
+
+impl Period {
+    /// Returns the allocated bytes from which on no further period begins.
+    fn max_bytes(&self) -> u64 {
+        self.bytes + if self.has_removed { MAX_MOVING_BYTES } else { MAX_GROWTH_BYTES }
+    }
 }
 
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
-        let (earliest, max_bytes) = (Instant::now() + UNCOUNTED, allocated() + MAX_GROWTH_BYTES);
         Deadline(Rc::new(RefCell::new(Period {
             number: 1,
             timeout,
             end: None,
-            earliest,
+            earliest: Instant::now() + UNCOUNTED,
             has_written: false,
-            max_bytes,
+            has_removed: false,
+            bytes: allocated(),
         })))
     }
 
-    pub(crate) fn record_write(&self) {
-        self.0.borrow_mut().has_written = true;
+    pub(crate) fn record_write(&self, is_removal: bool) {
+        let mut period = self.0.borrow_mut();
+        period.has_written = true;
+        period.has_removed |= is_removal;
+    }
+
+    pub(crate) fn has_removed(&self) -> bool {
+        self.0.borrow().has_removed
     }
 
     pub(crate) fn is_past(&self) -> bool {
@@ -59,7 +75,7 @@ impl Deadline {
         let left = period.end.get_or_insert(spent + timeout).saturating_sub(spent);
         if !left.is_zero() {
             period.earliest = now + left;
-        } else if period.has_written && period.number < MAX_PERIODS && allocated() < period.max_bytes {
+        } else if period.has_written && period.number < MAX_PERIODS && allocated() < period.max_bytes() {
             (period.number, period.has_written) = (period.number + 1, false);
             (period.end, period.earliest) = (Some(spent + timeout), now + timeout);
         }
@@ -87,7 +103,7 @@ mod tests {
             let deadline = Deadline::after(TIMEOUT);
             while !deadline.is_past() {
                 if deadline.0.borrow().number <= writing {
-                    deadline.record_write();
+                    deadline.record_write(false);
                 }
             }
             assert_eq!(deadline.0.borrow().number, periods);

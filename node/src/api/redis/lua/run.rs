@@ -22,6 +22,8 @@ pub(super) struct Run {
     /// The number of [steps](Self::step), which wraps around.
     steps: u8,
     max_bytes: usize,
+    /// True once its limit for memory was [raised](Self::allow_garbage).
+    has_room_for_garbage: bool,
     /// True after `redis.setresp(3)`.
     pub(super) is_resp3: bool,
     /// The state of `math.random`.
@@ -40,6 +42,20 @@ impl Run {
     /// Gives access to the state. `work` must not use Lua, since the hook needs the state as well.
     pub(super) fn with<R>(lua: &Lua, work: impl FnOnce(&mut Run) -> R) -> R {
         work(&mut lua.app_data_mut().expect("an interpreter begins with a run"))
+    }
+
+    /// Triples the limit for memory after a removal. The collector lets the heap grow to twice its size, and Lua 5.1 does not
+    /// collect when an allocation fails. That must not stop a script between a removal and its next write.
+    pub(super) fn allow_garbage(lua: &Lua) -> Result<()> {
+        let extra = Run::with(lua, |run| {
+            let has_removed = run.deadline.as_ref().is_some_and(Deadline::has_removed);
+            (has_removed && !std::mem::replace(&mut run.has_room_for_garbage, true))
+                .then_some(2 * run.max_bytes)
+        });
+        if let Some(extra) = extra {
+            lua.set_memory_limit(lua.set_memory_limit(0)? + extra)?;
+        }
+        Ok(())
     }
 
     /// Counts a short step of a library, and now and then [checks](Self::check) the deadline.

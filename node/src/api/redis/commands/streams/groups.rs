@@ -56,7 +56,16 @@ pub(super) fn assign(
         // Each pending entry is stored with the name of its consumer, which may be long.
         let copies = assignment.pending.len() + 1;
         Lease::default().add(copies.saturating_mul(consumer.len()))?;
-        call.db.claim(|_| copies * (consumer.len() + 2 * ELEMENT_BYTES))?;
+        // An entry that is pending already only changes its consumer. A node that pending entries have filled must allow that.
+        call.db.claim(|db| {
+            let group = db.keys.stream(key).ok().flatten().and_then(|stream| stream.group(group));
+            let added = |old: Option<usize>| {
+                old.map_or(consumer.len() + 2 * ELEMENT_BYTES, |len| consumer.len().saturating_sub(len))
+            };
+            let owner = |id: &Id| Some(group?.owners_of(*id).next()?.1.len());
+            let own = group.and_then(|group| group.consumers.get(consumer)).map(|_| consumer.len());
+            assignment.pending.keys().map(owner).chain([own]).map(added).sum()
+        })?;
         call.db.keys.assign(key, group, consumer, assignment);
     }
     Ok(())
