@@ -1,7 +1,7 @@
 //! Controls when `mimalloc` *purges* free pages, that is, returns them to the system. The crate `mimalloc`
 //! has no safe interface for that.
 
-use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set, mi_option_t, mi_thread_init};
 
 /// `mi_option_purge_delay` in mimalloc.h.
 const PURGE_DELAY: mi_option_t = 15;
@@ -27,8 +27,12 @@ fn purge_delay() -> std::ffi::c_long {
 
 /// Purges the free pages of the calling thread, and the free segments of all threads. It visits each page of the caller.
 pub fn purge() {
-    // SAFETY: Any thread may call this at any time. It frees no block that is in use.
-    unsafe { mi_collect(true) }
+    // SAFETY: Any thread may call these at any time. They free no block that is in use.
+    unsafe {
+        // The purge would do nothing on a thread that has not allocated yet.
+        mi_thread_init();
+        mi_collect(true);
+    }
 }
 
 #[cfg(test)]

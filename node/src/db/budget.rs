@@ -372,6 +372,16 @@ impl Db {
         self.claim_below(limit, size_of_all(args), uncopied)
     }
 
+    /// Does the same for a write that replaces as much as it stores. The first ones of an iteration always succeed.
+    pub(crate) fn claim_replacing(&mut self, bytes: usize) -> Result<(), Error> {
+        let claimed = self.memory.claimed.saturating_add((bytes as u64).saturating_mul(COPIES));
+        if self.memory.limit.is_none() || claimed > MAX_ITERATION_BYTES {
+            return self.claim(|_| bytes);
+        }
+        self.memory.claimed = claimed;
+        Ok(())
+    }
+
     fn claim_below(&mut self, limit: u64, bytes: usize, uncopied: usize) -> Result<(), Error> {
         let ahead = bytes.min(self.memory.ahead);
         let added = (bytes - ahead) as u64;
@@ -385,11 +395,10 @@ impl Db {
         } else {
             0
         };
-        let ceiling = if IS_MOVING.get() {
-            limit.saturating_mul(MOVING_SCRIPT_FACTOR)
-        } else {
-            limit.saturating_add(limit / 2)
-        };
+        let usual = limit.saturating_add(limit / 2);
+        // Scripts that remove little and add much would keep the process at the higher ceiling. No script changes `measured`.
+        let is_moving = IS_MOVING.get() && self.memory.measured < usual;
+        let ceiling = if is_moving { limit.saturating_mul(MOVING_SCRIPT_FACTOR) } else { usual };
         let ceiling = ceiling.saturating_add(self.reserve() + reusable);
         let fits = |memory: &Memory| bytes <= ceiling.saturating_sub(memory.measured + memory.claimed);
         if !fits(&self.memory) {

@@ -269,6 +269,16 @@ fn a_script_that_has_removed_jobs_is_not_stopped_before_it_has_pushed_them() {
 }
 
 #[test]
+fn scripts_that_remove_little_do_not_fill_a_node_beyond_the_usual_ceiling() {
+    let data = Data::new("adding-scripts");
+    let (node, _, mut client) = limited(&data);
+    client.ask(&format!("RPUSH jobs{}", " 1".repeat(1_000)));
+    let script = "EVAL redis.call('lpop','jobs')redis.call('set',ARGV[1],('x'):rep(1e6)) 0";
+    assert!((0..1_000).any(|n| client.ask(&format!("{script} {n}")).contains("OOM")));
+    assert!(peak(&node) < 180, "{}", peak(&node));
+}
+
+#[test]
 fn a_script_is_stopped_before_it_exhausts_a_peer() {
     let (data, [a, b, redis]) = (Data::new("script-with-peer"), free_ports());
     let peer = start(&data, b, &["--memory", "100M"]);

@@ -102,7 +102,8 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
         call.session.script_bytes = 0;
     }
     // The answer outlives the script. After a write it may be all that is left of a value.
-    let max_excess = if call.db.keys.writes() == writes { 0 } else { MAX_EXCESS_BYTES };
+    let max_excess =
+        if call.db.keys.writes() == writes && !was_in_transaction { 0 } else { MAX_EXCESS_BYTES };
     reply.is_too_long |= reply.lease.taken() > leased && excess() > max_excess;
     (call.session.is_in_transaction, call.session.script_deadline) = (was_in_transaction, None);
     (call.clients.scripts, *call.reply, call.session.database) = (scripts, reply, database);

@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("setex", 4, ONE, |call| set_for(call, Unit::Seconds)).resets(OVERWRITES),
     write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)).resets(OVERWRITES),
     write("getset", 3, ONE, get_set).resets(OVERWRITES),
-    write("getdel", 2, ONE, get_delete).with(Flags::FREES).with(Flags::POPS).resets(DELETES),
+    write("getdel", 2, ONE, get_delete).with(Flags::FREES).resets(DELETES),
     write("getex", -2, ONE, get_and_expire).with(Flags::FREES).resets(Resets::Deadline(getex_has_passed)),
     write("delifeq", 3, ONE, delete_if_equal).with(Flags::FREES),
     read("mget", -2, ALL, get_many).splits(Split::Values),

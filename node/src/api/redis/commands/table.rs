@@ -65,7 +65,7 @@ pub(crate) struct Flags(u32);
 impl Flags {
     /// A write that frees memory. It is executed when the memory is full.
     pub(super) const FREES: Flags = Flags(1);
-    /// Returns the values that it removes.
+    /// Returns the members that it removes. A string would not do: `SETBIT` creates a long one from a few bytes.
     pub(super) const POPS: Flags = Flags(1 << 20);
     /// A write that frees about as much as it adds. It is executed then too, but claims the memory for its copy.
     pub(super) const MOVES: Flags = Flags(1 << 16);

@@ -56,19 +56,34 @@ pub(super) fn assign(
         // Each pending entry is stored with the name of its consumer, which may be long.
         let copies = assignment.pending.len() + 1;
         Lease::default().add(copies.saturating_mul(consumer.len()))?;
-        // An entry that is pending already only changes its consumer. A node that pending entries have filled must allow that.
-        call.db.claim(|db| {
-            let group = db.keys.stream(key).ok().flatten().and_then(|stream| stream.group(group));
-            let added = |old: Option<usize>| {
-                old.map_or(consumer.len() + 2 * ELEMENT_BYTES, |len| consumer.len().saturating_sub(len))
-            };
-            let owner = |id: &Id| Some(group?.owners_of(*id).next()?.1.len());
-            let own = group.and_then(|group| group.consumers.get(consumer)).map(|_| consumer.len());
-            assignment.pending.keys().map(owner).chain([own]).map(added).sum()
-        })?;
+        let bytes = copies * (consumer.len() + 2 * ELEMENT_BYTES);
+        // A node that pending entries have filled must let consumers take them over.
+        if call.db.memory.limit().is_some()
+            && only_changes_owners(&call.db.keys, key, (group, consumer), assignment)
+        {
+            call.db.claim_replacing(bytes)?;
+        } else {
+            call.db.claim(|_| bytes)?;
+        }
         call.db.keys.assign(key, group, consumer, assignment);
     }
     Ok(())
+}
+
+/// Returns true if all entries of an assignment are pending already, and the consumer's name adds little to them.
+fn only_changes_owners(
+    keys: &Keyspace,
+    key: &[u8],
+    (group, consumer): (&[u8], &[u8]),
+    assignment: &Assignment,
+) -> bool {
+    let group = keys.stream(key).ok().flatten().and_then(|stream| stream.group(group));
+    group.is_some_and(|group| {
+        let is_pending = |id: &Id| group.owners_of(*id).next().is_some();
+        consumer.len() <= ELEMENT_BYTES
+            && !assignment.pending.is_empty()
+            && assignment.pending.keys().all(is_pending)
+    })
 }
 
 pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
