@@ -17,6 +17,8 @@ pub struct Data(pub PathBuf);
 
 impl Data {
     pub fn new(name: &str) -> Self {
+        #[cfg(target_os = "linux")]
+        uncache_program();
         let path = std::env::temp_dir().join(format!("rejoin-serve-{name}-{}", std::process::id()));
         _ = std::fs::remove_dir_all(&path);
         std::fs::create_dir_all(&path).unwrap();
@@ -32,6 +34,18 @@ impl Drop for Data {
     fn drop(&mut self) {
         _ = std::fs::remove_dir_all(&self.0);
     }
+}
+
+/// Drops the program from the page cache, once. The linker may have left it there in large pages, and then 12 MB more of it
+/// count as a node's memory. The tests with a limit have no room for that.
+#[cfg(target_os = "linux")]
+fn uncache_program() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        let program = std::fs::File::open(env!("CARGO_BIN_EXE_rejoin")).unwrap();
+        _ = program.sync_all();
+        _ = rustix::fs::fadvise(&program, 0, None, rustix::fs::Advice::DontNeed);
+    });
 }
 
 pub struct Node {
