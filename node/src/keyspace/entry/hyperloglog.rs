@@ -225,9 +225,8 @@ impl HyperLogLog {
         run.raise(&mut self.values, 0);
     }
 
-    /// Estimates the number of different elements. The standard error is 0.81 %.
-    pub(crate) fn count(&self) -> i64 {
-        let mut histogram = [0_u32; 64];
+    pub(crate) fn histogram(&self) -> Histogram {
+        let mut histogram = [0; 64];
         for values in self.values.as_chunks::<8>().0 {
             if *values == [0; 8] {
                 histogram[0] += 8;
@@ -235,7 +234,7 @@ impl HyperLogLog {
                 values.iter().for_each(|value| histogram[usize::from(value & 63)] += 1);
             }
         }
-        estimate(histogram)
+        Histogram(histogram.map(|count: u32| count as u16))
     }
 
     /// Returns the string. Its cached count is always marked as stale.
@@ -286,21 +285,36 @@ impl Default for HyperLogLog {
     }
 }
 
-/// Estimates the number of different elements from the only registers that are not 0.
-pub(super) fn count_of(registers: &[Register]) -> i64 {
-    let mut histogram = [0; 64];
-    histogram[0] = REGISTERS.saturating_sub(registers.len()) as u32;
-    registers.iter().for_each(|(_, value)| histogram[usize::from(value & 63)] += 1);
-    estimate(histogram)
-}
+/// The number of registers with each value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Histogram([u16; 64]);
 
-/// Estimates the number of different elements from the number of registers with each value.
-fn estimate(histogram: [u32; 64]) -> i64 {
-    let (all, histogram) = (REGISTERS as f64, histogram.map(f64::from));
-    let highest = all * tau((all - histogram[MAX_VALUE]) / all);
-    let sum = histogram[1..MAX_VALUE].iter().rev().fold(highest, |sum, count| f64::midpoint(sum, *count));
-    let alpha = 0.5 / std::f64::consts::LN_2;
-    (alpha * all * all / (sum + all * sigma(histogram[0] / all))).round() as i64
+impl Histogram {
+    /// Returns the histogram for the only registers that are not 0. Each occurs once.
+    pub(super) fn of(registers: &[Register]) -> Self {
+        let mut histogram = Histogram([0; 64]);
+        histogram.0[0] = REGISTERS as u16;
+        registers.iter().for_each(|(_, value)| histogram.change(0, *value));
+        histogram
+    }
+
+    /// Records that a register has got a new value.
+    pub(super) fn change(&mut self, old: u8, new: u8) {
+        // A peer may send a list that is out of order, whose searches find wrong values. The sum must stay.
+        if let Some(fewer) = self.0[usize::from(old & 63)].checked_sub(1) {
+            self.0[usize::from(old & 63)] = fewer;
+            self.0[usize::from(new & 63)] += 1;
+        }
+    }
+
+    /// Estimates the number of different elements. The standard error is 0.81 %.
+    pub(crate) fn estimate(&self) -> i64 {
+        let (all, counts) = (REGISTERS as f64, self.0.map(f64::from));
+        let highest = all * tau((all - counts[MAX_VALUE]) / all);
+        let sum = counts[1..MAX_VALUE].iter().rev().fold(highest, |sum, count| f64::midpoint(sum, *count));
+        let alpha = 0.5 / std::f64::consts::LN_2;
+        (alpha * all * all / (sum + all * sigma(counts[0] / all))).round() as i64
+    }
 }
 
 /// The correction for the share of registers that are 0.

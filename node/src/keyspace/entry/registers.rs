@@ -13,7 +13,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rejoin::causality::Ticks;
 use rejoin::kernel::{Boxed, DotMap, Dots, Newtype};
@@ -22,7 +22,7 @@ use rejoin::{Edit, record};
 use smallvec::SmallVec;
 
 use super::hyperloglog::{
-    DENSE_BYTES, HyperLogLog, REGISTERS, Register, Run, count_of, entries, list, pack, raise, raise_listed,
+    DENSE_BYTES, Histogram, HyperLogLog, REGISTERS, Register, Run, entries, list, pack, raise, raise_listed,
     raise_packed, sparse, used,
 };
 use super::pages::PAGE_BYTES;
@@ -53,8 +53,16 @@ pub(super) type Times = SmallVec<[Ticks; 2]>;
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
     parts: Parts,
-    /// The last count, with the texts of that time. Any change of the parts drops it.
-    count: Mutex<Option<Box<(Times, i64)>>>,
+    /// Any change of the parts drops it.
+    count: Mutex<Option<Box<CachedCount>>>,
+}
+
+/// The result of the last `PFCOUNT`.
+#[derive(Debug)]
+pub(crate) struct CachedCount {
+    times: Times,
+    histogram: Histogram,
+    estimate: Option<i64>,
 }
 
 impl Registers {
@@ -97,6 +105,15 @@ impl Registers {
             drop(versions);
             registers.inner().blocks.edit(|blocks| blocks.entry((time, block)).write(bytes.into()));
         }
+    }
+
+    /// Puts back a count that was [taken](Sketch::take_count_with) before the last change.
+    pub(crate) fn restore_count(&self, count: Box<CachedCount>) {
+        *self.cache() = Some(count);
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Option<Box<CachedCount>>> {
+        self.count.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn block_count(&self) -> usize {
@@ -209,15 +226,28 @@ impl<'a> Sketch<'a> {
         all
     }
 
-    /// Estimates the number of different elements. `O(1)` unless a register has changed since the last call.
+    /// Estimates the number of different elements. `O(1)` if only this node's `PFADD` has changed it since the last call.
     pub(crate) fn count(&self) -> i64 {
-        let count = || self.listed().map_or_else(|| self.read().count(), |few| count_of(&few));
-        let Some(registers) = self.registers.filter(|_| !self.has_changed_text) else {
-            return count();
-        };
-        let mut kept = registers.count.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.take_if(|kept| kept.0 != self.times);
-        kept.get_or_insert_with(|| Box::new((self.times.clone(), count()))).1
+        let histogram = || self.listed().map_or_else(|| self.read().histogram(), |few| Histogram::of(&few));
+        let Some(mut cache) = self.cache() else { return histogram().estimate() };
+        let count = cache.get_or_insert_with(|| {
+            Box::new(CachedCount { times: self.times.clone(), histogram: histogram(), estimate: None })
+        });
+        *count.estimate.get_or_insert_with(|| count.histogram.estimate())
+    }
+
+    /// Takes the cached count, and changes it for registers that are about to be raised. Each occurs once.
+    pub(crate) fn take_count_with(&self, raised: &[Register]) -> Option<Box<CachedCount>> {
+        let mut count = self.cache()?.take()?;
+        raised.iter().for_each(|(index, value)| count.histogram.change(self.get(*index), *value));
+        count.estimate = None;
+        Some(count)
+    }
+
+    fn cache(&self) -> Option<MutexGuard<'a, Option<Box<CachedCount>>>> {
+        let mut cache = self.registers.filter(|_| !self.has_changed_text)?.cache();
+        cache.take_if(|count| count.times != self.times);
+        Some(cache)
     }
 
     /// Returns the string; `None` if it is still the one that was set.

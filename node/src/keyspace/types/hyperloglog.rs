@@ -55,19 +55,24 @@ impl Keyspace {
         }
         let raised = self.try_update(key, |entry| {
             let is_new = view(entry).kind().is_none();
-            if !is_new {
-                retain_higher(&mut registers, &Sketch::of(view(entry))?);
-                if registers.is_empty() {
-                    return Err(None);
-                }
+            let old = (!is_new).then(|| Sketch::of(view(entry))).transpose()?;
+            old.iter().for_each(|old| retain_higher(&mut registers, old));
+            if !is_new && registers.is_empty() {
+                return Err(None);
             }
             keep_highest(&mut registers);
+            let count = old
+                .filter(|_| registers.len() <= MAX_SEARCHED_REGISTERS)
+                .and_then(|old| old.take_count_with(&registers));
             let fits = is_new && registers.len() <= MAX_CREATED_REGISTERS;
             let (created, raised) = registers.split_at(if fits { registers.len() } else { 0 });
             if is_new {
                 set(entry, StringValue::implicit(created));
             }
             raise_registers(entry, raised);
+            if let Some((count, registers)) = count.zip(view(entry).registers()) {
+                registers.restore_count(count);
+            }
             Ok(())
         });
         match raised {
@@ -92,6 +97,26 @@ fn retain_higher(registers: &mut RegisterList, old: &Sketch<'_>) {
 mod tests {
     use super::*;
     use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn the_cached_count_follows_all_writes() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..3_000 {
+            match random.u8(..100) {
+                0 => _ = oslo.delete(b"seen"),
+                1..10 => _ = oslo.all[0].join_ref(lima.all[0].state()),
+                10..20 => std::mem::swap(&mut oslo, &mut lima),
+                _ => {}
+            }
+            let len = random.choice([1, 20, 2 * MAX_SEARCHED_REGISTERS]).unwrap();
+            oslo.raise(b"seen", (0..len).map(|_| (random.u16(..2_000), random.u8(1..30)))).unwrap();
+            let sketch = oslo.sketch(b"seen").unwrap().unwrap();
+            assert_eq!(sketch.count(), sketch.read().histogram().estimate());
+        }
+        oslo.raise(b"seen", [(3_000, 1)].into_iter()).unwrap();
+        assert!(oslo.sketch(b"seen").unwrap().unwrap().take_count_with(&[]).is_some());
+    }
 
     #[test]
     fn the_registers_of_deleted_values_do_not_pile_up() {

@@ -28,7 +28,7 @@ fn union(call: &mut Call<'_>, keys: Args<'_>) -> Outcome<HyperLogLog> {
 fn count(call: &mut Call<'_>) -> Outcome {
     let count = match &call.args[1..] {
         [key] => call.db.keys.sketch(key)?.map_or(0, |sketch| sketch.count()),
-        keys => union(call, keys)?.count(),
+        keys => union(call, keys)?.histogram().estimate(),
     };
     call.reply.number(count);
     Ok(())
