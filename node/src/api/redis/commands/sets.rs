@@ -76,10 +76,11 @@ fn members(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
+/// The maximum size of a set of integers that Redis keeps in order.
+pub(super) const MAX_INTEGERS: usize = 512;
+
 /// Sorts some members by their values, if they are few and all are integers. Redis returns such a set in that order.
 pub(super) fn sort_integers<T>(all: &mut [T], member: impl Fn(&T) -> &Blob) {
-    const MAX_INTEGERS: usize = 512;
-
     if all.len() <= MAX_INTEGERS && all.iter().all(|it| integer(member(it)).is_some()) {
         all.sort_by_cached_key(|it| integer(member(it)));
     }

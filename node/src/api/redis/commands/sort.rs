@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use rejoin::kernel::Newtype;
 
+use super::sets::{MAX_INTEGERS, sort_integers};
 use super::{Args, Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, read, whole, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
 use crate::db::request::ShardList;
@@ -150,7 +151,13 @@ fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>, copies: &mut Leas
         let Range { start, end } = options.window(len);
         if is_reversed { len - end..len - start } else { start..end }
     };
-    let mut members: Vec<Blob> = if let Some(set) = view.set() {
+    let mut members: Vec<Blob> = if let Some(set) =
+        view.set().filter(|set| !has_order && set.len() <= MAX_INTEGERS)
+    {
+        let mut all: Vec<Blob> = set.iter().cloned().collect();
+        sort_integers(&mut all, |member| member);
+        all[window(set.len())].to_vec()
+    } else if let Some(set) = view.set() {
         let window = window(set.len());
         set.inner().iter().skip(window.start).take(window.len()).map(|(member, _)| member.clone()).collect()
     } else if let Some(list) = view.list() {

@@ -39,9 +39,9 @@ impl Wanted {
         while let Some(option) = rest.next() {
             match option.to_ascii_lowercase().as_slice() {
                 b"withscores" => wanted.with_scores = true,
-                b"byscore" if fixed.is_none() => wanted.by = By::Score,
-                b"bylex" if fixed.is_none() => wanted.by = By::Name,
-                b"rev" if fixed.is_none() => wanted.is_backwards = true,
+                b"byscore" if fixed.is_none() && matches!(wanted.by, By::Rank) => wanted.by = By::Score,
+                b"bylex" if fixed.is_none() && matches!(wanted.by, By::Rank) => wanted.by = By::Name,
+                b"rev" if fixed.is_none() && !wanted.is_backwards => wanted.is_backwards = true,
                 b"limit" => {
                     let (offset, count) = rest.next().zip(rest.next()).ok_or(SYNTAX)?;
                     wanted.limit = Some((whole(offset)?, whole(count)?));

@@ -36,6 +36,7 @@ fn edge_cases_are_answered_as_in_redis() {
         ("ZADD k 2 a 1 b 10 c 1 d; ZSCAN k 0 COUNT 1", "0 b 1 d 1 a 2 c 10"),
         ("SADD k 10 9 100 -1; SMEMBERS k", "-1 9 10 100"),
         ("SADD k 10 9 100 -1; SSCAN k 0 COUNT 1", "0 -1 9 10 100"),
+        ("SADD k 10 9 100 -1; SORT k BY nosort LIMIT 1 2", "9 10"),
         ("SADD k 10 9 a; SADD l 9 10; SINTER k l", "9 10"),
         ("ZADD k inf a; ZADD l -inf a 0 b; ZUNION 3 k l k WITHSCORES", "a 0 b 0"),
         ("ZADD k 2 a; ZADD l inf a 1 b; ZINTER 2 k l WEIGHTS 1 0 WITHSCORES", "a 0"),
@@ -66,6 +67,7 @@ fn a_refused_write_makes_no_event_and_ends_no_watch() {
         ("SET k a", "RPUSH k a", "WRONGTYPE"),
         ("HSET k f 1", "INCR k", "WRONGTYPE"),
         ("SET k a", "INCR k", "ERR value is not"),
+        ("ZADD k 1 a", "ZRANGESTORE k k 0 1 BYSCORE BYLEX", "ERR syntax error"),
         ("INCRBY k 9223372036854775807", "INCR k", "ERR increment"),
     ] {
         let mut node = Node::new();
