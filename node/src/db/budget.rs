@@ -7,7 +7,7 @@
 //! | data that a write adds                       | [`Db::claim`] | 1.5 times `--memory`      |
 //!
 //! A command asks before it allocates anything that can exceed both its arguments and the values
-//! that it reads. A script gets more of both kinds [after a removal](let_script_move).
+//! that it reads. A script gets more of both kinds [while it moves values](let_script_move).
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -36,7 +36,7 @@ const MAX_POOL_BYTES: usize = 2 << 30;
 pub(crate) const GUARANTEED_BYTES: usize = 16 << 20;
 /// The bytes by which such answers may exceed the pool while they are not sent.
 pub(crate) const MAX_EXCESS_BYTES: usize = 32 << 20;
-/// The multiple of the limit up to which a script may write once it has removed something. Lua holds a quarter of
+/// The multiple of the limit up to which a script may write while it moves values. Lua holds a quarter of
 /// the limit, and the estimate for moving that is up to nine times as much.
 const MOVING_SCRIPT_FACTOR: u64 = 4;
 /// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
@@ -61,7 +61,7 @@ static EVICTS: AtomicBool = AtomicBool::new(false);
 thread_local! {
     /// The size to which each lease can grow even if the pool is empty.
     static GUARANTEED: Cell<usize> = const { Cell::new(0) };
-    /// True once the running script has removed something.
+    /// True once the running script moves values.
     static IS_MOVING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -105,8 +105,8 @@ pub(crate) fn as_script<R>(work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Raises the limits of the running script after a removal. It may have the only copy of some values now, as when it
-/// moves the jobs of a queue, and those would be lost if it were stopped.
+/// Raises the limits of the running script after a removal, or a write that follows a large read. It may be moving the jobs
+/// of a queue, and those would be lost or run twice if it were stopped.
 pub(crate) fn let_script_move() {
     if !IS_MOVING.replace(true) {
         guarantee(2 * Lease::default().limit());

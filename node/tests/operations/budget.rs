@@ -268,6 +268,18 @@ fn a_script_that_has_removed_jobs_is_not_stopped_before_it_has_pushed_them() {
     assert!(peak(&node) < 400, "{}", peak(&node));
 }
 
+/// The queue asynq does this to run all scheduled tasks.
+#[test]
+fn a_script_that_has_read_jobs_is_not_stopped_before_it_has_removed_them() {
+    let data = Data::new("copying-script");
+    let (_node, _, mut client) = limited(&data);
+    let job = "x".repeat(10_000);
+    (0..1_500).for_each(|n| assert_eq!(client.ask(&format!("ZADD delayed 1 {n}{job}")), ":1"));
+    let script = "for n, job in ipairs(redis.call('zrange', 'delayed', 0, -1)) do redis.call('rpush', 'ready', job) \
+        redis.call('hset', n, 'job', job) end return redis.call('del', 'delayed')";
+    assert_eq!(client.ask(&format!("EVAL {} 0", script.replace(' ', "\t"))), ":1");
+}
+
 #[test]
 fn scripts_that_remove_little_do_not_fill_a_node_beyond_the_usual_ceiling() {
     let data = Data::new("adding-scripts");

@@ -51,6 +51,8 @@ const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that w
 
 /// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
 const MAX_NEEDED_SHARDS: usize = 64;
+/// The size of an answer after which a script that writes is taken to move those values, and not to run away.
+const MIN_MOVED_BYTES: usize = 64 << 10;
 
 /// The commands about the connection or the server that a script may run.
 const ALLOWED: [&str; 11] = [
@@ -167,6 +169,8 @@ struct Host<'a, 'b> {
     is_read_only: bool,
     /// True if a full node accepts all writes of the script.
     is_admitted: bool,
+    /// True once a command has had a [long answer](MIN_MOVED_BYTES).
+    has_read_much: bool,
     /// The memory of its writes and messages, which stay until the end of the iteration.
     lease: Lease,
     /// The last error that was counted for one of its commands.
@@ -189,7 +193,15 @@ impl<'a, 'b> Host<'a, 'b> {
         let repeatable_at = Some(call.db.keys.writes());
         let is_read_only = is_ro || shebang.is_some_and(|shebang| shebang.no_writes);
         let is_admitted = shebang.is_some();
-        Ok(Host { call, repeatable_at, is_read_only, is_admitted, lease: Lease::default(), last_error: None })
+        Ok(Host {
+            call,
+            repeatable_at,
+            is_read_only,
+            is_admitted,
+            has_read_much: false,
+            lease: Lease::default(),
+            last_error: None,
+        })
     }
 
     fn run(&mut self, args: Args<'_>, reply: &mut Reply) -> Outcome {
@@ -210,7 +222,7 @@ impl<'a, 'b> Host<'a, 'b> {
         }
         let command = command.ok_or(UNKNOWN)?;
         self.admit(command, args)?;
-        let writes = self.call.db.keys.writes();
+        let (writes, answered) = (self.call.db.keys.writes(), reply.bytes.len());
         with_keys(self.call.session.database, args, |args| {
             self.prepare(command, args)?;
             self.repeatable_at.take_if(|_| command.has(Flags::PUBLISH));
@@ -224,10 +236,11 @@ impl<'a, 'b> Host<'a, 'b> {
         }
         // As in Redis, a full node does not stop a script halfway.
         self.is_admitted |= command.is_write();
+        self.has_read_much |= reply.bytes.len() > answered + MIN_MOVED_BYTES;
         if self.call.db.keys.writes() != writes {
-            let is_removal = command.has(Flags::FREES);
-            self.call.session.script_deadline.iter().for_each(|deadline| deadline.record_write(is_removal));
-            if is_removal {
+            let is_move = command.has(Flags::FREES) || self.has_read_much;
+            self.call.session.script_deadline.iter().for_each(|deadline| deadline.record_write(is_move));
+            if is_move {
                 let_script_move();
             }
         }

@@ -13,7 +13,7 @@ use crate::system::{allocated, thread_time};
 const MAX_PERIODS: u32 = 10;
 /// The growth of the heap after which a script gets no further one. All its writes stay in memory until it ends.
 const MAX_GROWTH_BYTES: u64 = 512 << 20;
-/// The same after a removal. Values that it moves are in Lua, in two entries of the log, and in their new key.
+/// The same for a script that moves values. They are in Lua, in two entries of the log, and in their new key.
 const MAX_MOVING_BYTES: u64 = 3 * MAX_GROWTH_BYTES;
 
 /// The time after which the CPU time begins to count. Most scripts end earlier, and need no system call.
@@ -31,7 +31,7 @@ struct Period {
     /// The earliest moment of that. Reading the CPU time takes a system call.
     earliest: Instant,
     has_written: bool,
-    has_removed: bool,
+    is_moving: bool,
     /// The allocated bytes at the beginning.
     bytes: u64,
 }
@@ -39,7 +39,7 @@ struct Period {
 impl Period {
     /// Returns the allocated bytes from which on no further period begins.
     fn max_bytes(&self) -> u64 {
-        self.bytes + if self.has_removed { MAX_MOVING_BYTES } else { MAX_GROWTH_BYTES }
+        self.bytes + if self.is_moving { MAX_MOVING_BYTES } else { MAX_GROWTH_BYTES }
     }
 }
 
@@ -51,19 +51,19 @@ impl Deadline {
             end: None,
             earliest: Instant::now() + UNCOUNTED,
             has_written: false,
-            has_removed: false,
+            is_moving: false,
             bytes: allocated(),
         })))
     }
 
-    pub(crate) fn record_write(&self, is_removal: bool) {
+    pub(crate) fn record_write(&self, is_move: bool) {
         let mut period = self.0.borrow_mut();
         period.has_written = true;
-        period.has_removed |= is_removal;
+        period.is_moving |= is_move;
     }
 
-    pub(crate) fn has_removed(&self) -> bool {
-        self.0.borrow().has_removed
+    pub(crate) fn is_moving(&self) -> bool {
+        self.0.borrow().is_moving
     }
 
     pub(crate) fn is_past(&self) -> bool {

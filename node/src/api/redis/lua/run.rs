@@ -44,12 +44,12 @@ impl Run {
         work(&mut lua.app_data_mut().expect("an interpreter begins with a run"))
     }
 
-    /// Triples the limit for memory after a removal. The collector lets the heap grow to twice its size, and Lua 5.1 does not
+    /// Triples the limit for memory of a script that moves values. The collector lets the heap grow to twice its size, and Lua 5.1 does not
     /// collect when an allocation fails. That must not stop a script between a removal and its next write.
     pub(super) fn allow_garbage(lua: &Lua) -> Result<()> {
         let extra = Run::with(lua, |run| {
-            let has_removed = run.deadline.as_ref().is_some_and(Deadline::has_removed);
-            (has_removed && !std::mem::replace(&mut run.has_room_for_garbage, true))
+            let is_moving = run.deadline.as_ref().is_some_and(Deadline::is_moving);
+            (is_moving && !std::mem::replace(&mut run.has_room_for_garbage, true))
                 .then_some(2 * run.max_bytes)
         });
         if let Some(extra) = extra {
