@@ -333,6 +333,19 @@ fn an_outdated_etag_makes_no_siblings_with_an_expiry() {
 }
 
 #[test]
+fn an_outdated_etag_makes_at_most_a_hundred_siblings() {
+    let (data, [port]) = (Data::new("many-siblings"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    let read =
+        || format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/k", "", "").1, "etag").unwrap());
+    node.put("k", "0");
+    let over = read();
+    assert_eq!((0..200).position(|_| node.ask("PUT", "/v1/keys/k", &over, "1").0 == 412), Some(100));
+    assert_eq!(node.ask("PUT", "/v1/keys/k", &read(), "2").0, 204);
+    assert_eq!(header(&node.ask("GET", "/v1/keys/k", "", "").1, "rejoin-siblings"), None);
+}
+
+#[test]
 fn a_deletion_with_an_outdated_etag_announces_no_removal() {
     let (data, [port, redis]) = (Data::new("stale-deletion"), free_ports());
     let (node, mut listener) = with_redis(&data, port, redis, &[]);
@@ -385,6 +398,29 @@ fn the_etag_of_a_large_collection_is_short() {
         format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/other", "", "").1, "etag").unwrap());
     assert_eq!(node.ask("DELETE", "/v1/keys/other", &other, "").0, 204);
     assert_eq!(client.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn pages_with_large_values_end_early_and_leave_out_no_key() {
+    let (data, [port, redis]) = (Data::new("large-pages"), free_ports());
+    let (node, mut client) = common::with_redis(&data, port, redis, &[]);
+    let value = "x".repeat(40_000);
+    for n in 100..200 {
+        // Such a list is too long to be shown, which is known only after a part of it is read.
+        client.ask(&if n < 150 { format!("SET {n} {value}") } else { format!("RPUSH {n} {value} {value}") });
+    }
+    let (mut after, mut keys) = (Some(String::new()), Vec::new());
+    while let Some(key) = after {
+        let page: serde_json::Value =
+            serde_json::from_str(&node.get(&format!("/v1/keys?after={key}"))).unwrap();
+        let listed = page["keys"].as_array().unwrap();
+        assert!(listed.len() < 30, "{}", listed.len());
+        keys.extend(listed.iter().map(|info| info["key"].as_str().unwrap().parse::<u32>().unwrap()));
+        after = page["next"].as_str().map(Into::into);
+    }
+    assert!(keys.into_iter().eq(100..200));
+    client.ask(&format!("RPUSH long{}", " 1".repeat(1_001)));
+    assert_eq!(node.get("/v1/keys?prefix=long"), r#"{"keys": [{"key": "long", "type": "list"}]}"#);
 }
 
 #[test]

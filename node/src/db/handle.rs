@@ -20,7 +20,7 @@ use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
 use crate::ticket::Ticket;
 
-/// The maximum number of messages that wait in the lanes of clients and of JetStream.
+/// The maximum number of messages that wait in the lanes of clients, watchers and JetStream.
 const WIDE_LANE: usize = 1_024;
 /// The same for the lane of a peer, and for that of the administration.
 pub(crate) const NARROW_LANE: usize = 256;
@@ -34,6 +34,8 @@ pub(crate) enum Class {
     Peers,
     /// The status, health checks, and changes of the members.
     Admin,
+    /// The clients of `/v1/watch`. One write may wake thousands.
+    Watchers,
 }
 
 /// Sends messages to the event loop, and wakes it.
@@ -41,7 +43,7 @@ pub(crate) enum Class {
 pub(crate) struct Handle {
     /// The lane of this handle, and those of all classes.
     messages: mpsc::Sender<Message>,
-    classes: Arc<[mpsc::Sender<Message>; 4]>,
+    classes: Arc<[mpsc::Sender<Message>; 5]>,
     pub(crate) alarm: Arc<Alarm>,
     pub(crate) sharding: Sharding,
     pub(crate) consistency: Consistency,
@@ -120,7 +122,9 @@ impl Handle {
     /// Adds the lanes of all classes to an inbox, and returns the handle of the clients. While the event
     /// loop is busy, senders wait, so that their messages do not fill the memory.
     pub(crate) fn new(db: &Db, inbox: &mut Inbox<Message>, waker: Waker) -> Self {
-        let classes = Arc::new([WIDE_LANE, WIDE_LANE, NARROW_LANE, NARROW_LANE].map(|room| inbox.lane(room)));
+        let classes = Arc::new(
+            [WIDE_LANE, WIDE_LANE, NARROW_LANE, NARROW_LANE, WIDE_LANE].map(|room| inbox.lane(room)),
+        );
         let messages = classes[Class::Clients as usize].clone();
         Handle {
             messages,

@@ -10,11 +10,15 @@ use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
 use super::params::one_of;
-use super::values::{json_of, json_of_text, raw};
+use super::values::{json_of_collection, json_of_text, raw};
 use crate::db::Db;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::pages::Text;
-use crate::keyspace::entry::{Entry, NEVER, StringValue};
+use crate::keyspace::entry::stream::Stream;
+use crate::keyspace::entry::{Entry, NEVER, StringValue, View};
+
+/// The maximum number of members of a collection that is shown. A watcher gets all of them after each write.
+const MAX_SHOWN_MEMBERS: usize = 1_000;
 
 /// A key with its type and its value.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -36,20 +40,31 @@ pub(super) struct KeyInfo {
     /// The concurrent values. Only the answers for the page have them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) siblings: Option<Vec<Sibling>>,
+    /// The bytes of a missing value that were read in vain.
+    #[serde(skip)]
+    pub(super) omitted_bytes: usize,
 }
 
 impl KeyInfo {
     /// Describes a key. A value of more than `max_bytes` is left out.
     pub(super) fn new(key: &[u8], entry: Option<&Entry>, now: u64, max_bytes: usize) -> Self {
         let view = entry.map(Entry::view).filter(|view| view.kind().is_some());
-        let text = view.and_then(|view| view.text());
-        let size = text.and_then(|text| Some(text.len()).filter(|_| shown(text, max_bytes).is_none()));
+        let text = view.and_then(View::text);
+        let len = text.as_ref().map(Text::len);
+        let (value, read) = match view.zip(text) {
+            Some((view, text)) => (
+                shown(text, max_bytes).map(|bytes| json_of_text(&bytes, view.is_json())),
+                len.filter(|len| *len <= max_bytes).unwrap_or(0),
+            ),
+            None => view.map(|view| shown_collection(view, max_bytes)).unwrap_or_default(),
+        };
         let expires_at = view.map(|view| view.expires_at()).filter(|expires_at| *expires_at != NEVER);
         KeyInfo {
             key: String::from_utf8_lossy(name_of(key)).into(),
             kind: view.and_then(|view| view.kind()).map_or("none", |kind| kind.name()).into(),
-            size,
-            value: view.filter(|_| size.is_none()).and_then(|view| json_of(view, max_bytes)).map(raw),
+            size: len.filter(|_| value.is_none()),
+            omitted_bytes: if value.is_none() { read } else { 0 },
+            value: value.map(raw),
             expires: expires_at.map(|expires_at| expires_at.saturating_sub(now).div_ceil(1_000)),
             siblings: None,
         }
@@ -102,6 +117,20 @@ impl Sibling {
 /// Returns a text if it is short enough to be shown, and is UTF-8.
 fn shown(text: Text<'_>, max_bytes: usize) -> Option<Cow<'_, [u8]>> {
     (text.len() <= max_bytes).then(|| text.into_bytes()).filter(|bytes| str::from_utf8(bytes).is_ok())
+}
+
+/// Returns the JSON of a collection if it is small enough to be shown, and the number of bytes that were read.
+fn shown_collection(view: View<'_>, max_bytes: usize) -> (Option<String>, usize) {
+    let len = view.collection_lens().next().max(view.stream().map(Stream::len));
+    if len > Some(MAX_SHOWN_MEMBERS) {
+        return (None, 0);
+    }
+    let mut read = 0;
+    let json = json_of_collection(view, &mut |bytes| {
+        read += bytes;
+        read <= max_bytes
+    });
+    (json, read.min(max_bytes))
 }
 
 /// Reads a value that may be `null`, which differs from a missing one.

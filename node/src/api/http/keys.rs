@@ -29,8 +29,7 @@ use crate::keyspace::entry::{Blob, Entry, NEVER, View};
 
 /// The maximum number of keys in one answer.
 const MAX_PAGE_KEYS: usize = 1_000;
-/// The size of the values, in bytes, after which the rest of an answer is read in another
-/// iteration.
+/// The size of the values, in bytes, after which a page ends.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 /// The maximum number of bytes of keys and values that `GET /replicate` collects.
 const MAX_DUMP_BYTES: usize = 256 << 20;
@@ -206,7 +205,7 @@ pub(super) fn page<'a>(
 #[derive(Serialize, ToSchema)]
 struct KeyPage {
     keys: Vec<KeyInfo>,
-    /// If there are more keys, the value of `after` for the next request.
+    /// If there are more keys, the value of `after` for the next request. A page with large values has fewer than `limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
@@ -216,30 +215,37 @@ struct KeyPage {
     responses((status = 200, description = "Some keys.", body = KeyPage)))]
 pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> Answer {
     let max = parts.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
-    let mut found = Vec::<(Blob, String)>::new();
+    // The page ends at the first key after which a group of shards has further ones.
+    let (mut found, mut end) = (Vec::<(Blob, String)>::new(), None::<Blob>);
     for shards in node.handle().groups() {
         let (Params { prefix, after, .. }, group) = (parts.params.clone(), shards.clone());
         let work = move |db: &mut Db| {
             let after = after.as_deref().map(key_of_cursor);
-            let mut lease = Lease::default();
-            let one = |(key, entry): (&Blob, Cow<'_, Entry>)| {
+            let (mut listed, mut read, mut lease) = (Vec::new(), 0, Lease::default());
+            // One more key shows whether there is another page.
+            for (key, entry) in page(db, &group, prefix.as_bytes(), after.as_ref(), max + 1) {
+                if read > MAX_PAGE_BYTES {
+                    return Ok((listed, true, lease));
+                }
                 // Redis clients can write keys of any length.
                 lease.add(quoted_len(key))?;
-                let text = to_json(&KeyInfo::new(key, Some(&entry), db.keys.now(), MAX_LISTED_BYTES));
+                let info = KeyInfo::new(key, Some(&entry), db.keys.now(), MAX_LISTED_BYTES);
+                let text = to_json(&info);
                 lease.add(text.len())?;
-                Ok((key.clone(), text))
-            };
-            // One more key shows whether there is another page.
-            let page = page(db, &group, prefix.as_bytes(), after.as_ref(), max + 1);
-            Ok((page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>()?, lease))
+                read += text.len() + info.omitted_bytes;
+                listed.push((key.clone(), text));
+            }
+            Ok((listed, false, lease))
         };
-        let ((more, _lease), token) = node.run(&parts, &shards, work).await?;
+        let ((more, is_cut, _lease), token) = node.run(&parts, &shards, work).await?;
         parts.token = token;
+        end = end.into_iter().chain(more.last().filter(|_| is_cut).map(|(key, _)| key.clone())).min();
         found.extend(more);
+        found.retain(|(key, _)| end.as_ref().is_none_or(|end| key <= end));
         found.sort();
         found.truncate(max + 1);
     }
-    let next = found.get(max).map(|_| cursor_of_key(&found[max - 1].0));
+    let next = found.get(max).map(|_| &found[max - 1].0).or(end.as_ref()).map(|key| cursor_of_key(key));
     // The keys are JSON already, and may be large. They are sent inside the empty array, uncopied.
     let page = to_json(&KeyPage { keys: Vec::new(), next });
     let (start, end) = page.split_at(page.find(']').unwrap_or_default());

@@ -39,6 +39,8 @@ use crate::keyspace::types::zset::Condition;
 
 /// The largest size of a key, in bytes.
 pub(super) const MAX_KEY_BYTES: usize = 1 << 10;
+/// The number of siblings from which on a stale `If-Match` fails. Each write visits them all.
+const MAX_SIBLINGS: usize = 100;
 
 pub(super) struct Request {
     key: Vec<u8>,
@@ -290,7 +292,8 @@ impl<'a> Checked<'a> {
             Act::Put(text, over) => {
                 // Siblings have one expiry, so one of them would end at the wrong time.
                 let expires = || text.expires_at() != NEVER || self.db.keys.expires_at(key) != Some(NEVER);
-                self.check_token(key, over.as_ref(), || !expires())?;
+                let siblings = || self.db.keys.peek(key).map_or(0, |entry| entry.view().sibling_count());
+                self.check_token(key, over.as_ref(), || !expires() && siblings() < MAX_SIBLINGS)?;
                 Some(Found::Text(Number::new(&text.bytes)))
             }
             Act::Delete(over) => {

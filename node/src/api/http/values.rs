@@ -82,18 +82,6 @@ pub(super) fn json_of_text(text: &[u8], is_json: bool) -> String {
     if is_json { String::from_utf8_lossy(text).into_owned() } else { quoted(text) }
 }
 
-/// Returns a value as JSON; `None` if it is longer than `max` bytes.
-pub(super) fn json_of(view: View<'_>, max: usize) -> Option<String> {
-    if let Some(text) = view.text() {
-        return (text.len() <= max).then(|| json_of_text(&text.into_bytes(), view.is_json()));
-    }
-    let mut len = 0;
-    json_of_collection(view, &mut |bytes| {
-        len += bytes;
-        len <= max
-    })
-}
-
 /// Returns a collection as JSON. `fits` is asked for each text before that is converted, so a large
 /// collection that is refused costs no more than a small one.
 pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
@@ -113,11 +101,10 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
             let block = fits(id.len() + body.block().len()).then(|| body.block().into_bytes())?;
             Some((id, raw(array(Fields(&block).map(|text| fitting_escapes(text, fits)))?)))
         })),
-        Kind::Sorted => object(
-            view.sorted()?
-                .iter()
-                .map(|(member, score)| Some((fitting(member, fits)?, raw(number(score.score()))))),
-        ),
+        Kind::Sorted => object(view.sorted()?.iter().map(|(member, score)| {
+            let (member, score) = (fitting(member, fits)?, number(score.score()));
+            fits(score.len()).then(|| (member, raw(score)))
+        })),
     }
 }
 

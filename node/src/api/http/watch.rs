@@ -20,6 +20,7 @@ use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
 use crate::db::budget::{FREE_BYTES, Lease, Unsent, is_scarce};
+use crate::db::handle::Class;
 
 /// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
@@ -91,7 +92,8 @@ impl Watcher {
         let mut closed = None;
         while self.events.is_empty() {
             self.lease = Lease::default();
-            let _pin = self.node.handle().open(closed.as_slice(), None).await.ok()?;
+            let handle = self.node.handle().of(Class::Watchers);
+            let _pin = handle.open(closed.as_slice(), None).await.ok()?;
             if let Some(changed) = self.changed.take() {
                 // The sender is dropped when the node stops, and the stream ends.
                 let skipped = changed.await.ok()?;
@@ -112,7 +114,7 @@ impl Watcher {
                     is_current.then(|| db.pubsub.watchers.add(prefix)),
                 )
             };
-            let (events, lease, known, shard, changed) = self.node.handle().run(look).await.ok()?;
+            let (events, lease, known, shard, changed) = handle.run(look).await.ok()?;
             self.changed = changed;
             (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
         }
@@ -144,13 +146,13 @@ fn look(
         return ([missed().id(at(last))].into(), (run, last));
     };
     let changes: Vec<u64> = changes.take(MAX_CHANGES).map(|(number, _)| number).collect();
-    let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
+    let (mut events, mut size, mut omitted, mut last) = (VecDeque::new(), 0, 0, number);
     // Each client that does not read keeps its events in memory.
     let (max_bytes, max_value_bytes) =
         if is_scarce() { (FREE_BYTES / 4, FREE_BYTES / 4) } else { (MAX_ITERATION_BYTES, MAX_VALUE_BYTES) };
     for next in &changes {
         let Some(key) = db.keys.changes().key(*next) else { break };
-        if size > max_bytes || !db.has_open(db.keys.of(key)) {
+        if size > max_bytes || omitted > MAX_ITERATION_BYTES || !db.has_open(db.keys.of(key)) {
             break;
         }
         last = *next;
@@ -163,8 +165,9 @@ fn look(
             events.push_back(missed().id(at(last)));
             break;
         } else if key.starts_with(prefix) {
-            let text = to_json(&KeyInfo::new(key, db.keys.get(key), now, max_value_bytes));
-            size += text.len();
+            let info = KeyInfo::new(key, db.keys.get(key), now, max_value_bytes);
+            let text = to_json(&info);
+            (size, omitted) = (size + text.len(), omitted + info.omitted_bytes);
             events.push_back(Event::default().id(at(last)).data(text));
         }
     }
