@@ -714,3 +714,21 @@ fn idle_clients_keep_no_large_buffers() {
     // Their buffers would have 40 MB.
     assert!(peak(&node) < before + 20, "from {before} to {} MiB", peak(&node));
 }
+
+#[test]
+fn idle_http_clients_keep_no_large_buffers() {
+    let data = Data::new("idle-http");
+    let (node, ..) = limited(&data);
+    let head = "PUT /v1/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n";
+    let request = head.to_owned() + &"x".repeat(1_000_000);
+    let put = |_| {
+        let mut client = Redis::connect(node.port);
+        client.0.get_mut().write_all(request.as_bytes()).unwrap();
+        assert_eq!(client.line(), "HTTP/1.1 204 No Content");
+        client
+    };
+    (0..10).for_each(|n| drop(put(n)));
+    let before = peak(&node);
+    let _clients: Vec<_> = (0..100).map(put).collect();
+    assert!(peak(&node) < before + 15, "from {before} to {} MiB", peak(&node));
+}

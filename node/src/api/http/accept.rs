@@ -38,6 +38,8 @@ pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
 const MAX_SPARE_CONNECTIONS: u64 = 64;
 const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The size of a connection's buffers, and so the limit for the head of a request. An idle connection keeps them.
+const MAX_BUFFER_BYTES: usize = 32 << 10;
 /// The timeout for a TLS handshake, and for a client that does not read its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for the head of the next request, as in nginx. A request that meets the close is lost, so it is longer
@@ -176,6 +178,7 @@ async fn answer(
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(max_wait(is_spare, IDLE_TIMEOUT))
+        .max_buf_size(MAX_BUFFER_BYTES)
         .keep_alive(!is_spare);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     // A node that is stopping still takes the calls of Raft, and does not wait for their connections.
