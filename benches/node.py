@@ -557,6 +557,15 @@ def eviction():
             list(pool.map(write, itertools.count(), [Client(server.port) for server in servers]))
         return max(server.peak() for server in servers), min(counts[len(counts) // 2 :])
 
+    def crowd(servers):
+        clients, counts = [Client(servers[at % len(servers)].port) for at in range(256)], []
+        for first in range(0, 10 * limit // SCALE // 100_000, len(clients)):
+            for n, client in enumerate(clients, first):
+                client.send("SET", n, 100 * page)
+            assert all(client.answer() == b"+OK" for client in clients)
+            counts.append(int(clients[0].ask("DBSIZE")[1:]))
+        return max(server.peak() for server in servers), min(counts[len(counts) // 2 :])
+
     def hit_rate(servers):
         weights = list(itertools.accumulate(1 / rank for rank in range(1, KEYS + 1)))
         clients, draw, hits = [Client(server.port) for server in servers], random.Random(1), []
@@ -585,8 +594,10 @@ def eviction():
         "`SADD` of 60,000 short members": (lambda n: ("SADD", n, *range(60_000)), 3_600_000),
         "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),
     }
-    for count, (name, row) in itertools.product((1, 3), loads.items()):
-        peak, keys = once(caches(count), lambda servers: flood(servers, *row))
+    loads = {name: lambda servers, row=row: flood(servers, *row) for name, row in loads.items()}
+    loads["`SET` of 100 kB by 256 clients"] = crowd
+    for count, (name, load) in itertools.product((1, 3), loads.items()):
+        peak, keys = once(caches(count), load)
         say(f"{count} node(s), {name}: nothing refused, at most {100 * peak / limit:.0f} % of the limit, at least {keys} keys")
     options = ["--maxmemory", str(limit), "--maxmemory-policy", "allkeys-lru"]
     redis = once([Server("redis", durability="none", options=options)], hit_rate)

@@ -252,7 +252,9 @@ fn admit(
     let (begun, visitor) = (Instant::now(), connection.visitor.clone());
     let admitted = guard::guard(&node, &visitor, &request).and_then(|()| shed(&node, &request, connection));
     let answer = match admitted {
-        Ok(()) => dispatch(node.clone(), router, request, connection).left_future(),
+        Ok(()) => {
+            body::queued(request, |request| dispatch(node.clone(), router, request, connection)).left_future()
+        }
         Err(error) => std::future::ready(error.into_response()).right_future(),
     };
     answer.map(move |mut answer| {

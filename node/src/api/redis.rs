@@ -12,6 +12,7 @@ mod blocking;
 mod client;
 mod commands;
 mod error;
+mod large_writes;
 mod lua;
 mod multi_shard;
 mod parser;
@@ -33,11 +34,12 @@ use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 use socket2::{SockRef, TcpKeepalive};
 
-use self::client::{Client, Clients, Session, Silence, Step};
+use self::client::{Client, Clients, Session, Share, Silence, Step};
 use self::commands::Call;
 #[cfg(test)]
 pub(crate) use self::commands::would_reset;
 use self::error::ErrorReply;
+use self::large_writes::{LARGE_BYTES, LargeWrites};
 use self::parser::{Reader, borrowed, owned};
 use self::reply::Reply;
 use self::request::Execution;
@@ -88,6 +90,7 @@ pub(crate) struct Connections {
     unfinished: Vec<usize>,
     /// The clients whose requests wait until they read their answers. They are served again at the next tick.
     stalled: Vec<usize>,
+    large_writes: LargeWrites,
     /// The clients that had not sent the password at first: slots, ids, and times of connection.
     strangers: Strangers<(usize, u64, Instant)>,
     /// The time that TLS handshakes have taken in this iteration. They share one time slice.
@@ -122,6 +125,7 @@ impl Connections {
             clients: Clients::default(),
             unfinished: Vec::new(),
             stalled: Vec::new(),
+            large_writes: LargeWrites::default(),
             strangers: Strangers::new(),
             handshake_time: Duration::ZERO,
             handshakes: VecDeque::new(),
@@ -275,6 +279,7 @@ impl Connections {
     /// executed.
     pub(crate) fn resume(&mut self, registry: &Registry, db: &mut Db) {
         self.handshake_time = Duration::ZERO;
+        self.resume_large_writes(db);
         while self.handshake_time < TIME_SLICE
             && let Some(slot) = self.handshakes.pop_front()
         {
@@ -291,8 +296,11 @@ impl Connections {
     }
 
     /// Returns true if some client has requests left, so the event loop must not wait for events.
-    pub(crate) fn has_work(&self) -> bool {
-        !self.unfinished.is_empty() || !self.handshakes.is_empty() || self.has_backlog
+    pub(crate) fn has_work(&self, db: &Db) -> bool {
+        !self.unfinished.is_empty()
+            || !self.handshakes.is_empty()
+            || self.has_backlog
+            || self.can_resume_large_writes(db)
     }
 
     /// Reads and executes the requests of a client.
@@ -309,20 +317,19 @@ impl Connections {
             }
             return self.clients.put(client);
         }
+        client.session.times[1] = db.cluster.uptime();
+        if self.large_writes.postpone(&mut client, db) {
+            return self.clients.put(client);
+        }
         // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
         client.has_input = true;
-        // Reading continues while a client waits for a key. Otherwise the end of its connection
-        // would not be noticed.
-        let is_waiting = client.session.blocked.is_some();
-        // Further bytes would need a new quorum, and the requests that have arrived would wait for it.
-        let max_bytes = if client.session.is_current { 1 } else { client.max_input() };
-        // A single request may be larger, and is complete only if reading continues.
-        if client.reader.input.len() < max_bytes || !client.has_request || is_waiting {
-            self.read(&mut client);
-            client.session.is_over |= is_waiting && client.reader.input.len() > MAX_BACKLOG_BYTES;
+        let is_full = self.large_writes.is_full(db);
+        self.read_and_execute(&mut client, is_full, db);
+        // A short read has only shown that no large write comes next.
+        if is_full && client.has_input && !client.has_request && client.arriving_write().is_none() {
+            self.read_and_execute(&mut client, false, db);
         }
-        client.session.times[1] = db.cluster.uptime();
-        client.has_request = self.execute(&mut client, db);
+        self.large_writes.count(&mut client, db);
         client.session.is_abandoned |= client.has_left;
         // The wait of a blocked client may have no timeout, and ends with the connection.
         let is_done = !client.has_input && !client.has_request || client.session.is_blocked();
@@ -345,10 +352,28 @@ impl Connections {
         self.clients.serve_blocked(db, None);
     }
 
-    fn read(&mut self, client: &mut Client) {
+    /// Reads and executes once. A short read ends soon after the part of a request that is arriving.
+    fn read_and_execute(&mut self, client: &mut Client, is_short: bool, db: &mut Db) {
+        // Reading continues while a client waits for a key. Otherwise the end of its connection
+        // would not be noticed.
+        let is_waiting = client.session.blocked.is_some();
+        // Further bytes would need a new quorum, and the requests that have arrived would wait for it.
+        let max_bytes = if client.session.is_current || is_short { 1 } else { client.max_input() };
+        // A single request may be larger, and is complete only if reading continues.
+        if client.reader.input.len() < max_bytes || !client.has_request || is_waiting {
+            self.read(client, is_short);
+            client.session.is_over |= is_waiting && client.reader.input.len() > MAX_BACKLOG_BYTES;
+        }
+        client.has_request = self.execute(client, db);
+    }
+
+    fn read(&mut self, client: &mut Client, is_short: bool) {
         let max_bytes = client.max_input();
         // The rest of a pipeline counts, or its buffer would grow to twice the limit.
         let mut count = client.reader.input.len() % max_bytes;
+        if is_short {
+            count = count.max(max_bytes.saturating_sub(client.reader.announced() + LARGE_BYTES));
+        }
         let begun = client.is_in_handshake().then(Instant::now);
         while count < max_bytes && client.has_input {
             let len = self.buffer.len().min(max_bytes - count);
@@ -466,6 +491,10 @@ impl Connections {
         reader.forget(self.clients.spare_bytes());
         // Without a whole request, the input is the beginning of a long one.
         client.request_bytes = (before - reader.input.len()).checked_div(requests as usize).unwrap_or(before);
+        if requests > 0 && client.request_bytes > LARGE_BYTES {
+            self.large_writes.bytes += before - reader.input.len();
+            client.share.since = None;
+        }
         if !has_more && !session.is_authenticated && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
             session.is_over = true;
@@ -513,7 +542,7 @@ impl Connections {
     /// Drops the input of a client while the node stops.
     fn discard(&mut self, client: &mut Client) {
         client.has_input = true;
-        self.read(client);
+        self.read(client, false);
         if !std::mem::take(&mut client.reader).input.is_empty() {
             self.active_at = Instant::now();
         }
@@ -625,6 +654,7 @@ impl Client {
             stalled_at: None,
             unanswered: None,
             request_bytes: 0,
+            share: Share::default(),
         }
     }
 

@@ -65,9 +65,14 @@ thread_local! {
     static IS_MOVING: Cell<bool> = const { Cell::new(false) };
 }
 
+/// Returns true if the node evicts keys.
+pub(crate) fn is_cache() -> bool {
+    EVICTS.load(Relaxed)
+}
+
 /// Returns true if capacity that is never written is free. Eviction counts it, and would make room for it.
 pub(crate) fn is_capacity_free() -> bool {
-    !EVICTS.load(Relaxed)
+    !is_cache()
 }
 
 /// Returns true if more than half of the pool is leased.

@@ -254,7 +254,8 @@ impl EventLoop {
     }
 
     fn timeout(&self) -> Option<Duration> {
-        let has_requests = self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty();
+        let has_requests =
+            self.clients.as_ref().is_some_and(|clients| clients.has_work(&self.db)) || !self.inbox.is_empty();
         if has_requests || self.has_polled_late {
             return Some(Duration::ZERO);
         }

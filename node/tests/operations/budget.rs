@@ -666,6 +666,33 @@ fn a_cache_stays_within_its_limit_and_refuses_nothing() {
 }
 
 #[test]
+fn a_cache_refuses_nothing_when_many_clients_write_at_once() {
+    let data = Data::new("many-writers");
+    let (node, port, mut client) = limited(&data);
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "+OK");
+    let mut clients: Vec<_> = (0..600).map(|_| Redis::connect(port)).collect();
+    clients.iter_mut().for_each(|client| assert_eq!(client.ask("PING"), "+PONG"));
+    let page = "x".repeat(50_000);
+    for round in 0..3 {
+        // So all requests arrive in one iteration.
+        node.signal("-STOP");
+        (0..).zip(&mut clients).for_each(|(n, client)| client.send(&format!("SET {round}:{n} {page}")));
+        node.signal("-CONT");
+        clients.iter_mut().for_each(|client| assert_eq!(client.answer(), "+OK"));
+    }
+}
+
+#[test]
+fn large_writes_that_stall_stop_no_other() {
+    let data = Data::new("stalled-writers");
+    let (_node, port, mut client) = limited(&data);
+    let beginning = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000\r\n{}", "x".repeat(20_000));
+    let mut stalled: Vec<_> = (0..10).map(|_| Redis::connect(port)).collect();
+    stalled.iter_mut().for_each(|client| client.0.get_mut().write_all(beginning.as_bytes()).unwrap());
+    assert_eq!(client.ask(&format!("SET a {}", "x".repeat(50_000))), "+OK");
+}
+
+#[test]
 fn a_cache_stays_near_its_limit_when_its_values_grow() {
     let data = Data::new("growing");
     let (node, _, mut client) = limited(&data);

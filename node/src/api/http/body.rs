@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::{FromRequest, Request};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::ApiError;
-use crate::db::budget::{FREE_BYTES, Lease};
+use crate::db::budget::{FREE_BYTES, Lease, is_cache, pool};
 
 /// The largest JSON, in bytes.
 const MAX_JSON_BYTES: usize = 1 << 20;
@@ -28,6 +30,35 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 1 << 16;
 /// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
 const MAX_DEPTH: usize = 100;
+/// The length from which on the body of a request to a cache waits for room, and that for a body without a length.
+const MIN_QUEUED_BYTES: usize = 4 << 10;
+const CHUNKED_BYTES: usize = 256 << 10;
+/// The longest wait, and the time after which a request gives its room back. It may be on a slow way.
+const MAX_QUEUED_TIME: Duration = Duration::from_secs(10);
+const MAX_ROOM_TIME: Duration = Duration::from_secs(1);
+/// That room is a share of the memory for requests, and is given out in parts. One request gets a quarter at most.
+const QUEUE_SHARE: usize = 32;
+const QUEUE_PARTS: usize = 1 << 10;
+static QUEUE: Semaphore = Semaphore::const_new(QUEUE_PARTS);
+
+/// Lets a request to a cache wait while the bodies of others are in memory. It would evict all keys for too many.
+pub(super) fn queued(
+    request: Request,
+    handle: impl FnOnce(Request) -> BoxFuture<'static, Response>,
+) -> BoxFuture<'static, Response> {
+    let headers = request.headers();
+    let len = || length(headers).or_else(|| headers.contains_key(TRANSFER_ENCODING).then_some(CHUNKED_BYTES));
+    let len = is_cache().then(len).flatten().filter(|len| *len >= MIN_QUEUED_BYTES);
+    let mut answer = handle(request);
+    let Some(len) = len else { return answer };
+    let parts = len.div_ceil(pool() / QUEUE_SHARE / QUEUE_PARTS).min(QUEUE_PARTS / 4);
+    Box::pin(async move {
+        let room = timeout(MAX_QUEUED_TIME, QUEUE.acquire_many(parts as u32)).await;
+        let early = timeout(MAX_ROOM_TIME, &mut answer).await;
+        drop(room);
+        if let Ok(answer) = early { answer } else { answer.await }
+    })
+}
 
 /// Returns the body of an answer, with its length. It keeps a lease until it is sent.
 pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {

@@ -54,6 +54,16 @@ pub(super) struct Client {
     pub(super) unanswered: Option<(Instant, u64)>,
     /// The mean length of the last requests.
     pub(super) request_bytes: usize,
+    pub(super) share: Share,
+}
+
+/// A client's part of the memory for [large writes](super::large_writes).
+#[derive(Default)]
+pub(super) struct Share {
+    pub(super) bytes: usize,
+    /// The time since which it has had bytes, and completed no request.
+    pub(super) since: Option<Instant>,
+    pub(super) is_postponed: bool,
 }
 
 /// The state of a conversation with a client.
@@ -302,6 +312,11 @@ impl Session {
         true
     }
 
+    /// Returns the size of the requests in the transaction.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.lease.added())
+    }
+
     /// Makes the transaction fail, if there is one.
     pub(super) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
@@ -400,6 +415,10 @@ impl Clients {
     pub(super) fn put(&mut self, client: Box<Client>) {
         let slot = client.session.slot;
         self.all[slot] = Some(client);
+    }
+
+    pub(super) fn get(&self, slot: usize) -> Option<&Client> {
+        self.all.get(slot)?.as_deref()
     }
 
     pub(super) fn take(&mut self, slot: usize) -> Option<Box<Client>> {

@@ -79,6 +79,18 @@ impl Reader {
         self.input.extend_from_slice(bytes);
     }
 
+    /// Returns the first word of an incomplete request, and its estimated size.
+    pub(super) fn incomplete(&self) -> Option<(&[u8], usize)> {
+        let name = self.parts.first().filter(|_| self.missing > 0)?;
+        let unannounced = (self.at / self.parts.len()).saturating_mul(self.missing as usize - 1);
+        Some((&self.input[name.clone()], self.size.saturating_add(unannounced)))
+    }
+
+    /// Returns the number of bytes that are announced, and have not arrived.
+    pub(super) fn announced(&self) -> usize {
+        self.len.map_or(0, |len| (self.at + len).saturating_sub(self.input.len()))
+    }
+
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
     pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, ProtocolError> {
         let (max_bytes, max_parts) = if is_unauthenticated {
