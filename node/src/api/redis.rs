@@ -125,7 +125,7 @@ impl Connections {
             clients: Clients::default(),
             unfinished: Vec::new(),
             stalled: Vec::new(),
-            large_writes: LargeWrites::default(),
+            large_writes: LargeWrites::new(),
             strangers: Strangers::new(),
             handshake_time: Duration::ZERO,
             handshakes: VecDeque::new(),
@@ -258,7 +258,7 @@ impl Connections {
             event.token().0.checked_sub(self.first).and_then(|slot| self.clients.take(slot))
         {
             client.has_left = true;
-            client.session.is_abandoned |= client.has_request;
+            client.session.is_abandoned |= client.has_request || client.share.is_postponed;
             self.clients.put(client);
         }
     }
@@ -296,11 +296,8 @@ impl Connections {
     }
 
     /// Returns true if some client has requests left, so the event loop must not wait for events.
-    pub(crate) fn has_work(&self, db: &Db) -> bool {
-        !self.unfinished.is_empty()
-            || !self.handshakes.is_empty()
-            || self.has_backlog
-            || self.can_resume_large_writes(db)
+    pub(crate) fn has_work(&self) -> bool {
+        !self.unfinished.is_empty() || !self.handshakes.is_empty() || self.has_backlog
     }
 
     /// Reads and executes the requests of a client.
@@ -323,7 +320,7 @@ impl Connections {
         }
         // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
         client.has_input = true;
-        let is_full = self.large_writes.is_full(db);
+        let is_full = self.large_writes.is_full(&client, db);
         self.read_and_execute(&mut client, is_full, db);
         // A short read has only shown that no large write comes next.
         if is_full && client.has_input && !client.has_request && client.arriving_write().is_none() {
@@ -372,7 +369,7 @@ impl Connections {
         // The rest of a pipeline counts, or its buffer would grow to twice the limit.
         let mut count = client.reader.input.len() % max_bytes;
         if is_short {
-            count = count.max(max_bytes.saturating_sub(client.reader.announced() + LARGE_BYTES));
+            count = count.max(max_bytes.saturating_sub(client.reader.expected() + LARGE_BYTES));
         }
         let begun = client.is_in_handshake().then(Instant::now);
         while count < max_bytes && client.has_input {
@@ -491,13 +488,13 @@ impl Connections {
         reader.forget(self.clients.spare_bytes());
         // Without a whole request, the input is the beginning of a long one.
         client.request_bytes = (before - reader.input.len()).checked_div(requests as usize).unwrap_or(before);
-        if requests > 0 && client.request_bytes > LARGE_BYTES {
-            self.large_writes.bytes += before - reader.input.len();
-            client.share.since = None;
-        }
+        let executed = before - reader.input.len();
         if !has_more && !session.is_authenticated && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
             session.is_over = true;
+        }
+        if requests > 0 && client.request_bytes > LARGE_BYTES {
+            self.large_writes.count_executed(client, executed);
         }
         has_more
     }

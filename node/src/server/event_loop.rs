@@ -254,15 +254,15 @@ impl EventLoop {
     }
 
     fn timeout(&self) -> Option<Duration> {
-        let has_requests =
-            self.clients.as_ref().is_some_and(|clients| clients.has_work(&self.db)) || !self.inbox.is_empty();
+        let has_requests = self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty();
         if has_requests || self.has_polled_late {
             return Some(Duration::ZERO);
         }
         let needs_ticks = self.clients.is_some() || !self.db.is_dormant();
         let now = Instant::now();
         let tick = needs_ticks.then(|| self.tick_at.saturating_duration_since(now));
-        tick.into_iter().chain(self.db.timeout(&self.peers, self.uptime_at(now))).min()
+        let writes = self.clients.as_ref().and_then(|clients| clients.large_write_timeout(&self.db));
+        tick.into_iter().chain(writes).chain(self.db.timeout(&self.peers, self.uptime_at(now))).min()
     }
 
     /// Executes the requests of Redis clients. Those that are left from the last iteration have one turn in this one.

@@ -689,7 +689,30 @@ fn large_writes_that_stall_stop_no_other() {
     let beginning = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000\r\n{}", "x".repeat(20_000));
     let mut stalled: Vec<_> = (0..10).map(|_| Redis::connect(port)).collect();
     stalled.iter_mut().for_each(|client| client.0.get_mut().write_all(beginning.as_bytes()).unwrap());
-    assert_eq!(client.ask(&format!("SET a {}", "x".repeat(50_000))), "+OK");
+    let write = format!("SET a {}", "x".repeat(50_000));
+    assert_eq!(client.ask(&write), "+OK");
+    client.ask("CONFIG SET maxmemory 1");
+    assert_refused(&client.ask(&write));
+}
+
+#[test]
+fn transactions_that_keep_growing_stop_no_large_write() {
+    let data = Data::new("slow-transactions");
+    let (_node, port, mut client) = limited(&data);
+    let write = |len: usize| format!("SET a {}", "x".repeat(len));
+    let mut slow: Vec<_> = (0..5).map(|_| Redis::connect(port)).collect();
+    for slow in &mut slow {
+        assert_eq!([slow.ask("MULTI"), slow.ask(&write(500_000))], ["+OK", "+QUEUED"]);
+    }
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| client.ask(&write(50_000)));
+        let has_ended = (0..1_000).any(|_| {
+            slow.iter_mut().for_each(|slow| _ = slow.ask(&write(5_000)));
+            std::thread::sleep(std::time::Duration::from_millis(2));
+            other.is_finished()
+        });
+        assert!(has_ended && other.join().unwrap() == "+OK");
+    });
 }
 
 #[test]

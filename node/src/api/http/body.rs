@@ -9,11 +9,11 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{sleep, timeout};
 
 use super::ApiError;
 use crate::db::budget::{FREE_BYTES, Lease, is_cache, pool};
@@ -49,14 +49,31 @@ pub(super) fn queued(
     let headers = request.headers();
     let len = || length(headers).or_else(|| headers.contains_key(TRANSFER_ENCODING).then_some(CHUNKED_BYTES));
     let len = is_cache().then(len).flatten().filter(|len| *len >= MIN_QUEUED_BYTES);
-    let mut answer = handle(request);
-    let Some(len) = len else { return answer };
-    let parts = len.div_ceil(pool() / QUEUE_SHARE / QUEUE_PARTS).min(QUEUE_PARTS / 4);
+    let Some(len) = len else { return handle(request) };
+    let parts = len.div_ceil(pool() / QUEUE_SHARE / QUEUE_PARTS).min(QUEUE_PARTS / 4) as u32;
+    let (sender, room) = oneshot::channel();
+    let (mut sender, mut arrived) = (Some(sender), 0);
+    // A body that never arrives takes no room, and neither does a short one without a length.
+    let pass = move |chunk: Bytes| {
+        arrived += chunk.len();
+        let sender = sender.take_if(|_| arrived >= MIN_QUEUED_BYTES);
+        async move {
+            if let Some(sender) = sender {
+                _ = sender.send(timeout(MAX_QUEUED_TIME, QUEUE.acquire_many(parts)).await);
+            }
+            Ok(chunk)
+        }
+    };
+    let mut answer = handle(request.map(|body| Body::from_stream(body.into_data_stream().and_then(pass))));
+    let hold = async {
+        let _room = room.await;
+        sleep(MAX_ROOM_TIME).await;
+    };
     Box::pin(async move {
-        let room = timeout(MAX_QUEUED_TIME, QUEUE.acquire_many(parts as u32)).await;
-        let early = timeout(MAX_ROOM_TIME, &mut answer).await;
-        drop(room);
-        if let Ok(answer) = early { answer } else { answer.await }
+        tokio::select! {
+            answer = &mut answer => answer,
+            () = hold => answer.await,
+        }
     })
 }
 

@@ -61,8 +61,8 @@ pub(super) struct Client {
 #[derive(Default)]
 pub(super) struct Share {
     pub(super) bytes: usize,
-    /// The time since which it has had bytes, and completed no request.
-    pub(super) since: Option<Instant>,
+    /// The time since which it has had bytes and completed no request, and the time when it was last served.
+    pub(super) times: Option<[Instant; 2]>,
     pub(super) is_postponed: bool,
 }
 

@@ -86,9 +86,10 @@ impl Reader {
         Some((&self.input[name.clone()], self.size.saturating_add(unannounced)))
     }
 
-    /// Returns the number of bytes that are announced, and have not arrived.
-    pub(super) fn announced(&self) -> usize {
-        self.len.map_or(0, |len| (self.at + len).saturating_sub(self.input.len()))
+    /// Returns a number of further bytes that most likely belong to the incomplete request.
+    pub(super) fn expected(&self) -> usize {
+        let announced = self.len.map_or(0, |len| (self.at + len).saturating_sub(self.input.len()));
+        announced.max(self.incomplete().map_or(0, |(_, size)| size.saturating_sub(self.input.len()) / 2))
     }
 
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
