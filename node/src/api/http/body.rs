@@ -36,7 +36,7 @@ const CHUNKED_BYTES: usize = 256 << 10;
 /// The longest wait, and the time after which a request gives its room back. It may be on a slow way.
 const MAX_QUEUED_TIME: Duration = Duration::from_secs(10);
 const MAX_ROOM_TIME: Duration = Duration::from_secs(1);
-/// That room is a share of the memory for requests, and is given out in parts. One request gets a quarter at most.
+/// The queue has a share of the memory for requests, and gives it out in parts. One request gets a quarter at most.
 const QUEUE_SHARE: usize = 32;
 const QUEUE_PARTS: usize = 1 << 10;
 static QUEUE: Semaphore = Semaphore::const_new(QUEUE_PARTS);
