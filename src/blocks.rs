@@ -17,12 +17,12 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::slice::Iter as SliceIter;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::counts::{moved, visited};
 
 /// Elements in one row, while they are built or taken apart.
-pub(crate) type Few<T> = SmallVec<[T; 1]>;
+pub(crate) type Few<T> = SmallVec<T, 1>;
 
 /// The most elements that an insertion or a removal moves. A block with more of them after the
 /// position is split.
@@ -71,7 +71,7 @@ fn discard<T>(many: Box<Many<T>>) {
 struct Many<T> {
     len: usize,
     /// At least one block, none of them empty.
-    blocks: SmallVec<[Vec<T>; 1]>,
+    blocks: SmallVec<Vec<T>, 1>,
     /// Kept for long counters, because adding up all increments at each reading would be slow.
     sum: Option<Sum<T>>,
 }
@@ -140,8 +140,7 @@ impl<T> Many<T> {
         let mut whole = core::mem::take(&mut self.blocks[block]).into_iter();
         let cut = (0..len.div_ceil(size)).map(|_| whole.by_ref().take(size).collect());
         let cut: Vec<Vec<T>> = cut.collect();
-        self.blocks.remove(block);
-        self.blocks.insert_many(block, cut);
+        self.blocks.splice(block..=block, cut);
         (block + at / size, at % size)
     }
 
@@ -409,7 +408,7 @@ impl<T> Blocks<T> {
     #[inline]
     pub(crate) fn into_few(self) -> Few<T> {
         match self.0 {
-            Inner::One(element) => smallvec![element],
+            Inner::One(element) => SmallVec::from([element]),
             Inner::Other(mut many) => many.0.take().map_or_else(Few::new, |many| many.into_few()),
         }
     }
@@ -418,7 +417,7 @@ impl<T> Blocks<T> {
 impl<T> From<Few<T>> for Blocks<T> {
     fn from(mut elements: Few<T>) -> Self {
         if elements.len() > 1 {
-            let many = Many { len: elements.len(), blocks: smallvec![elements.into_vec()], sum: None };
+            let many = Many { len: elements.len(), blocks: SmallVec::from([elements.into_vec()]), sum: None };
             Blocks(Inner::Other(Pointer(Some(Box::new(many)))))
         } else {
             elements.pop().map_or_else(Blocks::default, Blocks::one)

@@ -107,7 +107,7 @@ pub use shape::Shape;
 pub(crate) const BLOCK: usize = 1 << 10;
 
 /// A short-lived list, which needs no heap for a delta of one change.
-type Few<T> = SmallVec<[T; 2]>;
+type Few<T> = SmallVec<T, 2>;
 
 #[doc(hidden)]
 #[inline]

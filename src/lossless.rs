@@ -332,7 +332,7 @@ mod tests {
     fn json<T: Serialize>(value: T) -> Option<String> {
         let written = serde_json::to_string(&Lossless(&value)).ok();
         assert!(written.is_none() || written == serde_json::to_string(&value).ok());
-        assert_eq!(postcard::to_stdvec(&Lossless(&value)), postcard::to_stdvec(&value), "it has no null");
+        assert_eq!(postcard::to_vec(&Lossless(&value)), postcard::to_vec(&value), "it has no null");
         written
     }
 

@@ -24,7 +24,6 @@ pub(crate) mod watcher;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
-use core::convert::Infallible;
 use core::fmt;
 use core::ops::Deref;
 
@@ -726,7 +725,7 @@ impl<D: Data> Replica<D> {
 /// Turns a closure that cannot fail into one that could.
 fn surely<D: Data, R>(
     write: impl FnOnce(&mut Handle<'_, D>) -> R,
-) -> impl FnOnce(&mut Handle<'_, D>) -> Result<R, Infallible> {
+) -> impl FnOnce(&mut Handle<'_, D>) -> Result<R, !> {
     |edit| Ok(write(edit))
 }
 

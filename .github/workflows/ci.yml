@@ -19,10 +19,10 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    # Debian 12 has the versions of Redis's tests, NATS and Chromium that the steps expect. The tests
-    # of clusters create network namespaces, which needs privileges.
+    # This is the minimum Rust version. Debian 12 has the versions of Redis's tests, NATS and Chromium
+    # that the steps expect. The tests of clusters create network namespaces, which needs privileges.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
@@ -32,7 +32,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: taiki-e/install-action@v2
         with:
           tool: mdbook@0.5.2,cargo-deny@0.19.0,cargo-semver-checks
@@ -41,20 +41,19 @@ jobs:
   # These share no build with the steps above, so they run beside them.
   builds:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: .ci/run seeds
       - run: .ci/run proofs
       - run: .ci/run stores
       - run: .ci/run wasm
       - run: .ci/run web
       - run: .ci/run package
-      - run: .ci/run msrv node
 
   advisories:
     runs-on: ubuntu-latest
@@ -77,7 +76,7 @@ jobs:
   platforms:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: .ci/run platforms

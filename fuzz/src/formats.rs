@@ -29,7 +29,7 @@ impl Format {
     pub fn encode<T: Serialize>(self, value: &T) -> Vec<u8> {
         match self {
             Format::Json => serde_json::to_vec(value).expect("types of this crate can be encoded"),
-            Format::Postcard => postcard::to_stdvec(value).expect("types of this crate can be encoded"),
+            Format::Postcard => postcard::to_vec(value).expect("types of this crate can be encoded"),
         }
     }
 

@@ -1,6 +1,5 @@
 //! The errors of clients and hubs.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use rejoin::EditError;
@@ -29,7 +28,7 @@ pub enum Error {
     Link(LinkError),
     /// The transaction was undone.
     #[error("the edit was undone: {0}")]
-    Edit(EditError<Infallible>),
+    Edit(EditError<!>),
     /// The disk has failed, or its data is damaged or in use. An edit with this error is in memory, and
     /// is stored and sent once the disk works again.
     #[error("the storage has failed: {0}")]

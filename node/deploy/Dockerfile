@@ -1,5 +1,5 @@
 # A node in a container: docker build --file node/deploy/Dockerfile --tag rejoin .
-FROM rust:1-slim AS build
+FROM rust:1.100-slim AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --package rejoin-node --features nats,s3

@@ -342,7 +342,7 @@ impl Policy {
     }
 
     pub(crate) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().into()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|value| value.get_name().into())
     }
 
     /// Returns true if only keys with an expiry are evicted.

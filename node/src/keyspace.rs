@@ -40,7 +40,6 @@ mod unstored;
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::ops::Bound;
 
 use rejoin::causality::Dot;
@@ -145,7 +144,7 @@ pub(crate) struct Keyspace {
     /// The state of the work on slices; `None` if the node does not use them.
     merging: Option<Merging>,
     /// The shards to which the present request has written, with the positions of their logs before.
-    written: SmallVec<[(usize, u64); 2]>,
+    written: SmallVec<(usize, u64), 2>,
     rewrites: BTreeMap<usize, Rewrites>,
     coalescing: Coalescing,
 }
@@ -631,7 +630,7 @@ impl Keyspace {
         let now = self.now;
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             keys.replacing(token, |keys| write(&mut keys.entry(key.into())));
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         self.index(shard, key);
         self.signal_ready(key);
@@ -658,7 +657,7 @@ impl Keyspace {
         self.changes.add(key);
         let erased = self.edit_shard(shard, |keys| {
             delete(&mut keys.entry(key.into()));
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         erased.unwrap_or_else(|refused| panic!("{refused}"));
         self.index(shard, key);

@@ -98,7 +98,7 @@ impl Metrics {
     /// samples, and no line marks the end.
     pub(crate) fn encode_plain(&self) -> String {
         let text = self.encode();
-        let counters = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+        let counters = text.lines().filter_map(|line| line.strip_circumfix("# TYPE ", " counter"));
         counters.fold(text.replace("# EOF\n", ""), |text, name| {
             text.replace(&format!("# HELP {name} "), &format!("# HELP {name}_total "))
                 .replace(&format!("# TYPE {name} "), &format!("# TYPE {name}_total "))

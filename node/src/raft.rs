@@ -17,7 +17,6 @@ pub(crate) mod offline;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -27,6 +26,7 @@ use std::{fmt, io};
 
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::WriteOption;
 use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
@@ -300,7 +300,7 @@ impl Group {
         }
     }
 
-    async fn run(&self, group: u64, is_stored: &mut bool) -> io::Result<Infallible> {
+    async fn run(&self, group: u64, is_stored: &mut bool) -> io::Result<!> {
         if !*is_stored {
             self.store(Some(group), false).await?;
             // The keys of a backup never merge with those of a group.
@@ -348,7 +348,7 @@ impl Group {
     }
 
     /// Ends the start once an entry has arrived. Without a majority, the node still serves the eventual keys.
-    async fn end_start(&self) -> Infallible {
+    async fn end_start(&self) -> ! {
         let begun = Instant::now();
         while begun.elapsed() < START_TIMEOUT
             && self.handle.of(Class::Admin).run(|db| db.has_leader()).await == Ok(false)
@@ -360,18 +360,18 @@ impl Group {
     }
 
     /// Begins an epoch whenever this node is the leader and has none, and appends the entries of its draft.
-    async fn lead(&self, raft: &Raft) -> Infallible {
+    async fn lead(&self, raft: &Raft) -> ! {
         let mut states = raft.server_metrics();
         loop {
             while !raft.is_leader() {
                 if states.changed().await.is_err() {
-                    return std::future::pending().await;
+                    std::future::pending::<!>().await;
                 }
             }
             if let Ok(begun) = raft.client_write(Record(strong::begin(self.id))).await {
                 let (epoch, vote) = (begun.log_id.index, states.borrow_watched().vote);
                 let Ok(records) = self.handle.of(Class::Peers).run(move |db| db.lead(epoch)).await else {
-                    return std::future::pending().await;
+                    std::future::pending::<!>().await;
                 };
                 info!(epoch, "leading the strong keyspace");
                 let deposed =
@@ -386,12 +386,7 @@ impl Group {
     }
 
     /// Sends the requests of this node to the leader of their epoch.
-    async fn forward(
-        &self,
-        raft: &Raft,
-        group: u64,
-        mut batches: mpsc::UnboundedReceiver<Batch>,
-    ) -> Infallible {
+    async fn forward(&self, raft: &Raft, group: u64, mut batches: mpsc::UnboundedReceiver<Batch>) -> ! {
         let mut route: Option<(u64, mpsc::UnboundedSender<_>, JoinSet<()>)> = None;
         while let Some(Batch { epoch, leader, requests }) = batches.recv().await {
             // This ends the task of the last epoch, which may be waiting for a dead leader.
@@ -489,7 +484,8 @@ async fn append(raft: &Raft, mut records: mpsc::UnboundedReceiver<Blob>) -> Opti
     loop {
         tokio::select! {
             record = records.recv() => {
-                outcomes.push_back(raft.client_write_many([Record(record?)]).await.ok()?.into_future());
+                let outcome = raft.client_write_many([Record(record?)], WriteOption::default()).await.ok()?;
+                outcomes.push_back(outcome.into_future());
             }
             Some((outcome, _)) = outcomes.next() => {
                 outcome?.ok()?.ok()?;
@@ -516,7 +512,7 @@ fn config() -> Config {
         // The state machine asks for snapshots, by the bytes of the entries.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        backoff: "20ms ...300ms".into(),
+        backoff: Some("20ms ...300ms".into()),
         ..Config::default()
     }
 }

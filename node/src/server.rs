@@ -308,7 +308,7 @@ pub(crate) fn open(
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
     let periods = Periods { grace, retention: retention.max(grace), delay: 0 };
     let script_timeout = Duration::from_millis(options.script_timeout.get().into());
-    let script_timeout = Some(script_timeout).filter(|_| !options.no_scripts);
+    let script_timeout = (!options.no_scripts).then_some(script_timeout);
     let node = Node {
         port,
         redis,

@@ -5,6 +5,8 @@ use std::sync::OnceLock;
 use std::thread::{self, Thread};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_arena_purge_mult, mi_option_purge_delay};
+
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
 /// Unit tests have that of `allocation_counter`.
 #[cfg_attr(not(test), global_allocator)]
@@ -15,13 +17,22 @@ pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
 }
 
-/// Returns the allocator's free segments to the system, now and in each second from now on. The allocator itself does so
+/// Sets the time for which the allocator keeps free pages for reuse, in milliseconds. Then it *purges* them: it returns
+/// them to the system.
+pub(crate) fn set_purge_delay(millis: u16) {
+    mimalloc::option_set(mi_option_purge_delay, millis.into());
+}
+
+/// Returns the allocator's free pages to the system, now and in each second from now on. The allocator itself does so
 /// only while it is busy. A thread of its own keeps the event loop from pausing for that.
 pub(crate) fn release_free_memory() {
     static THREAD: OnceLock<Option<Thread>> = OnceLock::new();
     let release = || {
+        // By default the delay counts four times, and free ranges below 2 MiB are never purged.
+        mimalloc::option_set(mi_option_arena_purge_mult, 1);
+        mimalloc::option_set(mi_option_arena_purge_min_size, 64);
         loop {
-            rejoin_allocator::purge();
+            mimalloc::collect(true);
             thread::park_timeout(Duration::from_secs(1));
         }
     };
@@ -122,12 +133,12 @@ pub(crate) fn cpu_seconds() -> [f64; 2] {
 
 /// Returns the CPU time of the calling thread; on systems other than Unix, the time since the first call.
 pub(crate) fn thread_time() -> Duration {
-    #[cfg(unix)]
-    return rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default();
-    #[cfg(not(unix))]
-    {
-        static START: OnceLock<std::time::Instant> = OnceLock::new();
-        START.get_or_init(std::time::Instant::now).elapsed()
+    cfg_select! {
+        unix => rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default(),
+        _ => {
+            static START: OnceLock<std::time::Instant> = OnceLock::new();
+            START.get_or_init(std::time::Instant::now).elapsed()
+        }
     }
 }
 

@@ -252,7 +252,7 @@ mod tests {
         let mut stamps = floors.map(|floor| clock.tick_above(floor, 1_000).unwrap());
         assert!(stamps.iter().zip(&floors).all(|(stamp, floor)| stamp > floor));
         stamps.sort_unstable();
-        assert!(stamps.windows(2).all(|pair| pair[0] < pair[1]), "{stamps:?}");
+        assert!(stamps.array_windows().all(|[a, b]| a < b), "{stamps:?}");
         assert_eq!(clock.last(), Ticks::default());
         // A forged stamp at the greatest time does not move other writes there.
         let end = Stamp::new(Ticks::new(u64::MAX - 2).unwrap(), ReplicaId::from_u128(9));

@@ -126,7 +126,7 @@ impl Context {
             (2 | 3, None) => fact.time().ticks.write(out),
             _ => {}
         }
-        self.time = Some(fact.time()).filter(|_| head >> 6 > 0).or(self.time);
+        self.time = (head >> 6 > 0).then_some(fact.time()).or(self.time);
         if let Some(subject) = fact.subject(own).filter(|_| head & 7 != INSERT) {
             self.write_dot(own, subject, out);
         }
@@ -175,7 +175,7 @@ impl Context {
         };
         // Each fact has one head, which refuses all other combinations.
         input.check(head == self.head(&fact), DecodeErrorKind::Value("a fact of a list"))?;
-        self.time = Some(time).filter(|_| head >> 6 > 0).or(self.time);
+        self.time = (head >> 6 > 0).then_some(time).or(self.time);
         Ok(fact)
     }
 

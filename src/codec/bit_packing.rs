@@ -57,7 +57,7 @@ fn choose(numbers: &[i64], min_width: u8) -> (u8, i64) {
         of_distances += bytes(distance);
         of_differences += bytes(difference);
     }
-    let width = (u64::BITS - all.leading_zeros()).to_le_bytes()[0].max(min_width);
+    let width = u64::bit_width(all).to_le_bytes()[0].max(min_width);
     let packed = (numbers.len() * usize::from(width)).div_ceil(8);
     let (_, form) =
         (of_distances, DISTANCES).min((of_differences, DIFFERENCES)).min((packed, PACKED + width));

@@ -175,7 +175,7 @@ fn write_parts<'a, T: 'a>(
 }
 
 /// The parts of a whole: nearly always one.
-type Parts<T> = SmallVec<[T; 1]>;
+type Parts<T> = SmallVec<T, 1>;
 
 /// A single part gets no spare room.
 fn into_vec<T>(parts: Parts<T>) -> Vec<T> {

@@ -98,12 +98,12 @@ impl fmt::Debug for Field {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types {
     codes: Codes,
-    nodes: SmallVec<[Node; 4]>,
+    nodes: SmallVec<Node, 4>,
     /// The number of nested levels.
     height: u32,
 }
 
-type Codes = SmallVec<[u8; 16]>;
+type Codes = SmallVec<u8, 16>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
@@ -150,7 +150,7 @@ impl Types {
 
     /// Parses one store, or any number of values.
     fn parse(codes: &[u8], position: Position) -> Result<Self, DecodeErrorKind> {
-        let mut types = Types { codes: Codes::from_slice(codes), nodes: SmallVec::new(), height: 0 };
+        let mut types = Types { codes: Codes::from(codes), nodes: SmallVec::new(), height: 0 };
         let mut input = Input::of(codes, &Limits::DEFAULT);
         if position == Position::Store {
             types.push(position, 1, &mut input)?;
@@ -221,7 +221,7 @@ fn read_codes(input: &mut Input<'_>) -> Result<Codes, DecodeError> {
     input.check(n <= MAX_TYPE_BYTES, DecodeErrorKind::Limit("bytes in a type"))?;
     input.room::<([usize; 2], Box<str>, Types)>(1)?;
     input.room::<[Node; 2]>(n)?;
-    input.fetch(n).map(Codes::from_slice)
+    input.fetch(n).map(Codes::from)
 }
 
 /// A type: its first node, and all that follow.

@@ -58,7 +58,7 @@ pub(super) fn read<V: Element>(dot: Dot, input: &mut Input<'_>) -> Result<Event<
 }
 
 /// Reads kills of one replica, which comes after those of the earlier kills.
-fn read_kills(dot: Dot, kills: &mut SmallVec<[Dot; 1]>, input: &mut Input<'_>) -> Result<(), DecodeError> {
+fn read_kills(dot: Dot, kills: &mut SmallVec<Dot, 1>, input: &mut Input<'_>) -> Result<(), DecodeError> {
     let head: u64 = input.number()?;
     let (replica, mut counter) = if head & OTHER == 0 {
         let counter = dot.counter().checked_add_signed(-unfold(head >> 2));

@@ -225,7 +225,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
         let is_seen = |tag: &Tag| self.places[tag.slot() as usize].seen.contains(tag.counter());
         self.input.check(tags.iter().all(is_seen), DecodeErrorKind::NotSeen)?;
         // Duplicates can be detected only once all events are read: see `finish`.
-        self.met.extend_from_slice(&tags);
+        self.met.extend_from_slice_copy(&tags);
         Ok(tags)
     }
 
@@ -326,7 +326,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
         let total = self.places.iter().fold(0_u64, |sum, place| sum.saturating_add(place.seen.last()));
         if self.met.len() <= BLOCK || total / 64 >= self.met.len() as u64 {
             self.met.sort_unstable();
-            return self.met.windows(2).all(|pair| pair[0] != pair[1]);
+            return self.met.array_windows().all(|[a, b]| a != b);
         }
         // A bit for each event up to the last one is faster, and takes no more memory here than the
         // events themselves.

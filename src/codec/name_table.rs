@@ -25,7 +25,7 @@ use super::{DecodeError, DecodeErrorKind, Input, Limits, Output, Shape};
 use crate::causality::ReplicaId;
 
 /// The numbers of a name table that some bytes need, sorted. Those of a write to nested records fit inline.
-pub(crate) type Numbers = SmallVec<[u16; 8]>;
+pub(crate) type Numbers = SmallVec<u16, 8>;
 
 /// The maximum numbers of numbered names, of fields among them, and of bytes in a field. They bound
 /// the memory that a peer can make a reader use.

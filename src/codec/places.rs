@@ -18,10 +18,10 @@ use crate::kernel::{
 };
 
 /// The encoded keys and the numbers of the fields on the way to a part of a store.
-pub(crate) type Place = SmallVec<[u8; 16]>;
+pub(crate) type Place = SmallVec<u8, 16>;
 
 /// The places that were found so far.
-pub type Places = SmallVec<[Place; 1]>;
+pub type Places = SmallVec<Place, 1>;
 
 /// The settling of one place.
 #[allow(missing_debug_implementations, reason = "never seen but by what `record!` writes")]
@@ -52,7 +52,7 @@ impl Visit<'_> {
 fn prepend(places: &mut [Place], step: impl FnOnce(&mut Output<'_>)) {
     let mut out = Output::after(Vec::with_capacity(32));
     step(&mut out);
-    places.iter_mut().for_each(|place| place.insert_from_slice(0, &out.bytes));
+    places.iter_mut().for_each(|place| place.insert_from_slice_copy(0, &out.bytes));
 }
 
 /// Finds the places in the change of a record's field.

@@ -289,11 +289,7 @@ pub(super) fn merge_map<K: Element + Ord + Clone, S: Columns>(
         let end = last.as_ref().map_or(mine.len(), |last| mine.children.partition_point(|key| key <= last));
         mine.children.for_each_mut_at(start..end, |key, child| {
             others.extend(core::iter::from_fn(|| theirs.next_if(|(other, _)| other < key)));
-            merge(
-                key,
-                child,
-                theirs.next_if(|(other, _)| other == key).map(|(_, child)| child).unwrap_or_default(),
-            );
+            merge(key, child, theirs.next_if(|(other, _)| other == key).map_or_default(|(_, child)| child));
             if child.is_empty() {
                 emptied.push(key.clone());
             }
@@ -329,7 +325,7 @@ pub(super) fn merge_boxed<S: Columns>(
     walk: &mut Changing<'_>,
 ) {
     if theirs.content.is_some() || mine.content.is_some() && !walk.only_adds() {
-        let theirs = theirs.content.map(|content| *content).unwrap_or_default();
+        let theirs = theirs.content.map_or_default(|content| *content);
         mine.content.get_or_insert_default().merge_range(theirs, range, walk);
         mine.content.take_if(|content| content.is_empty());
     }

@@ -7,7 +7,7 @@ use super::{DecodeError, DecodeErrorKind, Input, Output};
 /// A description of a type: see [`Element::shape`](super::Element::shape).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shape {
-    bytes: SmallVec<[u8; 32]>,
+    bytes: SmallVec<u8, 32>,
     /// FNV-1a in 64 bits. Each delta needs it, and reading new bytes again would take longer.
     hash: u64,
 }

@@ -43,13 +43,13 @@ pub(super) fn read(base: u64, input: &mut Input<'_>) -> Result<Ticks, DecodeErro
 
 /// Returns the number of bits in the longest fraction.
 fn fraction_bits(times: &[Ticks]) -> u32 {
-    u64::BITS - times.iter().fold(0, |all, time| all | time.fraction()).leading_zeros()
+    times.iter().fold(0, |all, time| all | time.fraction()).bit_width()
 }
 
 /// Writes a long column. A time that equals the previous one takes a bit, since all writes of a
 /// transaction have one time. The others are bit-packed, without the unused bits of their fractions.
 pub(super) fn write_long(mut times: Vec<Ticks>, out: &mut Output<'_>) {
-    let repeats: Vec<bool> = times.windows(2).map(|pair| pair[0] == pair[1]).collect();
+    let repeats: Vec<bool> = times.array_windows().map(|[a, b]| a == b).collect();
     let has_repeats = repeats.contains(&true);
     has_repeats.write(out);
     if has_repeats {
@@ -77,7 +77,7 @@ pub(super) fn read_long(
         bit_packing::read(n - repeated, MIN_WIDTH, input)?.into_iter().map(time).collect();
     // An equal time has its bit, and no other form.
     let is_canonical =
-        |times: &Vec<Ticks>| fraction_bits(times) == bits && times.windows(2).all(|pair| pair[0] != pair[1]);
+        |times: &Vec<Ticks>| fraction_bits(times) == bits && times.array_windows().all(|[a, b]| a != b);
     let (times, mut at) = (input.ok(times.filter(is_canonical), wrong())?, 0);
     take(times[0]);
     for previous in 0..n - 1 {

@@ -196,7 +196,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
-        self.get().map(|content| BoxedChange::new(content.export(names, wanted))).unwrap_or_default()
+        self.get().map_or_default(|content| BoxedChange::new(content.export(names, wanted)))
     }
 
     fn prune(&mut self, gone: &Selection<'_>) {
@@ -264,7 +264,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn expired(&self, names: &Names, before: u32) -> Self::Change {
-        self.get().map(|content| BoxedChange::new(content.expired(names, before))).unwrap_or_default()
+        self.get().map_or_default(|content| BoxedChange::new(content.expired(names, before)))
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

@@ -12,7 +12,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::fmt;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::EditContext;
 use super::small_map::SmallMap;
@@ -113,13 +113,13 @@ pub struct Event<V> {
     )]
     pub(crate) add: Option<V>,
     #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::sorted::set::deserialize"))]
-    pub(crate) kills: SmallVec<[Dot; 1]>,
+    pub(crate) kills: SmallVec<Dot, 1>,
 }
 
 impl<V> Event<V> {
     /// Creates an event that kills its own fact.
     pub(super) fn killing_itself(dot: Dot) -> Self {
-        Event { dot, add: None, kills: smallvec![dot] }
+        Event { dot, add: None, kills: SmallVec::from([dot]) }
     }
 
     /// Returns its dot.

@@ -40,7 +40,7 @@ impl Context {
         // Usually all of them have names, and nothing is collected.
         let is_done = version.replicas().all(|id| self.names.slot(id).is_some())
             || self.names.intern_all(version.replicas(), max_names);
-        is_done.then_some(()).ok_or(Full)
+        is_done.ok_or(Full)
     }
 
     /// Adds the events of another state, and the facts that were killed there before they arrived.
@@ -98,7 +98,7 @@ pub struct Applying<'a> {
     /// `ahead` all at once.
     pub(super) killed: &'a mut Vec<Dot>,
     /// The applied events, in any order. If something panics, the others were not applied.
-    pub(super) applied: &'a mut SmallVec<[Dot; 1]>,
+    pub(super) applied: &'a mut SmallVec<Dot, 1>,
     /// The same for runs of events, as sequences have them.
     pub(super) runs: &'a mut AppliedRuns,
     /// The events of the delta that sweep, sorted; nearly always none.

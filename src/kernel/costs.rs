@@ -91,7 +91,7 @@ fn a_few_facts_are_found_among_many() {
     let work = apply(&mut state, both);
     assert!(work.compared < 4 * 4 * 15 && work.moved as u64 <= 4 * n + 16, "{work:?}");
 
-    let kills: SmallVec<[Dot; 1]> = (1..=4).map(|at| dot(5, at * n / 4)).collect();
+    let kills: SmallVec<Dot, 1> = (1..=4).map(|at| dot(5, at * n / 4)).collect();
     let change = DotsChange::new([Event { dot: dot(9, 1), add: None, kills }].into_iter().collect());
     let events = [dot(9, 1)].into_iter().collect();
     let work = apply(&mut state, Delta { events, change, ..Delta::default() });

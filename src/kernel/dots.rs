@@ -442,7 +442,7 @@ impl<V: Clone + Eq> Dots<V> {
         if change.is_unused() && !cx.has_token() {
             let dot = cx.dot(tag);
             let kills = match self.facts.only() {
-                Some((old, _)) if !cx.has_minted(*old) => Some(SmallVec::from_buf([cx.names().dot(*old)])),
+                Some((old, _)) if !cx.has_minted(*old) => Some(SmallVec::from([cx.names().dot(*old)])),
                 _ => self.facts.is_empty().then(SmallVec::new),
             };
             if let Some(kills) = kills {

@@ -1,7 +1,6 @@
 //! The reasons why a transaction, a delta or a state was refused. Nothing has changed in any of
 //! these cases.
 
-use core::convert::Infallible;
 use core::fmt;
 
 /// The reason why a transaction had no effect. The state is as before.
@@ -50,7 +49,7 @@ impl<E> EditError<E> {
     }
 }
 
-impl EditError<Infallible> {
+impl EditError<!> {
     /// Panics with the reason.
     pub(crate) fn raise<T>(self) -> T {
         // `Replica::edit` returns no `Result`, since its closure cannot fail.

@@ -63,7 +63,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 pub use self::anchor::Anchor;
 pub(crate) use self::change::MAX_ELEMENTS;
@@ -126,8 +126,7 @@ impl<V: Values> Seq<V> {
 
     /// Returns the events that `version` has, or those that it lacks.
     fn events(&self, names: &Names, version: &Version, has: bool) -> SeqChange<V> {
-        let mut runs =
-            self.content.as_ref().map(|content| content.runs(names, version, has)).unwrap_or_default();
+        let mut runs = self.content.as_ref().map_or_default(|content| content.runs(names, version, has));
         let deletions = self.removed_events(names, version, has, |run| runs.push(run));
         SeqChange::of_parts(SeqChange::of_runs(runs).runs, deletions)
     }
@@ -273,7 +272,7 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
         // One event deletes the whole range, span by span. The position stays, since the rest moves
         // up to it.
         let dot = self.cx.dot(self.cx.mint());
-        let (mut victims, mut left) = (SmallVec::<[_; 1]>::new(), range.len());
+        let (mut victims, mut left) = (SmallVec::<_, 1>::new(), range.len());
         while left > 0 {
             content.order.go_to(range.start);
             let spot = content.visible(range.start);
@@ -338,7 +337,7 @@ impl<V: Values> Seq<V> {
             return false;
         }
         let lost = change.lost();
-        lost.runs.extend_from_slice(&victims);
+        lost.runs.extend_from_slice_copy(&victims);
         lost.values.append(values);
         self.write_deletion(cx.dot(cx.mint()), &mut victims, None, change, cx);
         true
@@ -405,7 +404,7 @@ impl<V: Values> Seq<V> {
         }
         for &(first, len) in &deletion.victims {
             let (replica, last) = (first.replica(), first.counter() + (len - 1));
-            let mut parts = SmallVec::<[_; 1]>::from_buf([(first.counter(), last)]);
+            let mut parts = SmallVec::<_, 1>::from([(first.counter(), last)]);
             // Otherwise many deletions of a few bytes could each walk all spans.
             if let Some(content) = self.content.as_mut().filter(|_| len > LONG_RUN) {
                 let new =
@@ -506,7 +505,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
             let (dot, len) = (Dot::trusted(replica, first), last - first + 1);
             let tags = names.tag(dot).into_iter().flat_map(|tag| (0..len).map(move |at| later(tag, at)));
             tags.for_each(|tag| _ = merging.notes_dead(tag));
-            dead.deletions.push(Deletion::new(dot, smallvec![(dot, len)]));
+            dead.deletions.push(Deletion::new(dot, SmallVec::from([(dot, len)])));
         }
         for run in unseen.runs {
             run.split_by(&here.ahead, |mut run, is_gone| {

@@ -184,9 +184,9 @@ impl Sweeps {
         // Equal deltas must have one encoded form, so any other order or grouping is refused.
         let is_one_form = sweeps.iter().all(is_sound)
             && sweeps.is_sorted_by_key(Sweep::first)
-            && by_event(sweeps.iter()).windows(2).all(|pair| pair[0].last() < pair[1].first);
+            && by_event(sweeps.iter()).array_windows().all(|[a, b]| a.last() < b.first);
         sweeps.sort_unstable_by(by_horizon);
-        let is_one_form = is_one_form && sweeps.windows(2).all(|pair| pair[0].horizon != pair[1].horizon);
+        let is_one_form = is_one_form && sweeps.array_windows().all(|[a, b]| a.horizon != b.horizon);
         is_one_form.then(|| sweeps.into_iter().collect())
     }
 
@@ -296,7 +296,7 @@ fn by_horizon(a: &Sweep, b: &Sweep) -> Ordering {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
+    use smallvec::SmallVec;
 
     use crate::kernel::{DotsChange, Event};
     use crate::{Causal, Counter, Crdt, Delta, Dot, Replica, ReplicaId};
@@ -308,7 +308,7 @@ mod tests {
         let first = a.edit_at(0, |count| count.add(5)).events().dots().next();
         a.edit_at(0, |count| count.add(7));
         let dot = Dot::trusted(ReplicaId::from_u128(2), 1);
-        let event = Event { dot, add: None, kills: smallvec![first.unwrap()] };
+        let event = Event { dot, add: None, kills: SmallVec::from([first.unwrap()]) };
         let partial = Delta::<Counter> {
             events: [dot].into_iter().collect(),
             change: DotsChange::new([event].into_iter().collect()),

@@ -236,7 +236,7 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
 /// Sorts stably by sorting indices, since items are large. If a key panics when it is compared, no
 /// item has moved. A map that is cleared and filled again leaves two sorted runs, which take `O(n)`.
 pub(super) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
-    let mut order: SmallVec<[usize; FEW]> = (0..items.len()).collect();
+    let mut order: SmallVec<usize, FEW> = (0..items.len()).collect();
     let by_item = |a: &usize, b: &usize| compare(&items[*a], &items[*b]);
     if cfg!(debug_assertions) {
         // Each closure gets its own copy of the sort, which only pays in optimised builds.

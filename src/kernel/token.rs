@@ -6,6 +6,7 @@
 //! ```
 
 use core::cell::{Cell, RefCell};
+use core::mem::DropGuard;
 
 use super::{Causal, Change, DotStore, Edit, EditContext, Selection};
 use crate::causality::{Dot, Tag, Version};
@@ -95,20 +96,13 @@ impl<T: DotStore> Edit<'_, T> {
     /// [`try_edit`](crate::Replica::try_edit). Adding to a counter replaces nothing, and always
     /// works.
     pub fn replacing<R>(&mut self, token: &Version, write: impl FnOnce(&mut Self) -> R) -> R {
-        /// Restores the previous token, also after a panic.
-        struct Using<'a>(&'a Tokens, Option<Version>);
-
-        impl Drop for Using<'_> {
-            fn drop(&mut self) {
-                *self.0.token.borrow_mut() = self.1.take();
-            }
-        }
-
         let tokens = self.cx.tokens_to_use();
         // Without a token, only a mistake in a type can leave settled facts in a place. An
         // assertion distinguishes these cases.
         tokens.is_used.set(true);
-        let _using = Using(tokens, tokens.token.replace(Some(token.clone())));
+        let previous = tokens.token.replace(Some(token.clone()));
+        // The previous token returns also after a panic.
+        let _restore = DropGuard::new(previous, |previous| *tokens.token.borrow_mut() = previous);
         write(self)
     }
 }

@@ -8,23 +8,14 @@
 //! bury    drops dead facts. If dropping one value panics, the others are dropped all the same.
 //! ```
 
+use core::mem::DropGuard;
+
 /// Calls `work` with a value. If that panics, calls `repair` with it while the panic unwinds.
 pub(crate) fn guarded<T, R>(value: &mut T, work: impl FnOnce(&mut T) -> R, repair: impl FnOnce(&mut T)) -> R {
-    struct Guard<'a, T, F: FnOnce(&mut T)>(&'a mut T, Option<F>);
-
-    impl<T, F: FnOnce(&mut T)> Drop for Guard<'_, T, F> {
-        #[inline]
-        fn drop(&mut self) {
-            if let Some(repair) = self.1.take() {
-                repair(self.0);
-            }
-        }
-    }
-
-    let mut guard = Guard(value, Some(repair));
-    let result = work(guard.0);
+    let mut guard = DropGuard::new(value, repair);
+    let result = work(&mut guard);
     // Without a panic there is nothing to repair.
-    guard.1 = None;
+    DropGuard::dismiss(guard);
     result
 }
 

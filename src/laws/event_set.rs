@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 /// A set of events, by number. The last word is never 0, so equal sets have equal words.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct EventSet {
-    words: SmallVec<[u64; 2]>,
+    words: SmallVec<u64, 2>,
 }
 
 impl EventSet {

@@ -193,7 +193,7 @@ impl<'a, S: Subject> Search<'a, S> {
 
     fn write(&mut self, who: usize, knows: Part, kind: usize) -> Verdict {
         let (event, mutation) = (self.events.len(), self.mutations[kind].clone());
-        let before = self.known[knows].as_ref().map(|known| known.one_by_one.clone()).unwrap_or_default();
+        let before = self.known[knows].as_ref().map_or_default(|known| known.one_by_one.clone());
         let previous = self.events.iter().rposition(|event| event.by == who);
         // A replica continues with the clock of its last event.
         let mut hand = previous.map_or_else(|| Hand::new(self.ids[who]), |n| self.hands[n].duplicate());

@@ -25,7 +25,7 @@ impl History {
         History {
             replicas: *replicas,
             // The bytes of a fuzzer may end within a step, which is left out.
-            steps: steps.chunks_exact(4).map(|s| [s[0], s[1], s[2], s[3]]).collect(),
+            steps: steps.as_chunks().0.to_vec(),
         }
     }
 }

@@ -367,7 +367,7 @@ impl<'s, S: Subject> World<'s, S> {
         let readings = readings.enumerate().map(|(n, reading)| format!("{} reads {reading:?}", name(n)));
         let seen = core::iter::once(seen).chain(readings).collect::<Vec<_>>().join("\n");
         // Small ids are usual, so the story does not mention them.
-        let ids = Some(self.ids.to_string()).filter(|_| self.ids != Ids::Small);
+        let ids = (self.ids != Ids::Small).then_some(self.ids.to_string());
         let story =
             ids.into_iter().chain(self.story.iter().map(|line| line.describe(&self.events))).collect();
         Failure { law, story, seen }

@@ -31,7 +31,6 @@ impl<D: Data> Replica<D> {
     /// no log, or has [watchers](Self::watch).
     ///
     /// ```
-    /// use std::convert::Infallible;
     ///
     /// use rejoin::replica::LogBounds;
     /// use rejoin::{Counter, Map, Replica};
@@ -39,11 +38,11 @@ impl<D: Data> Replica<D> {
     /// let mut visits = Replica::<Map<u32, Counter>>::new();
     /// visits.keep_log(LogBounds::default());
     /// for page in 0..20 {
-    ///     visits.try_edit_coalesced(1, |visits| Ok::<_, Infallible>(visits.entry(page).add(1)))?;
+    ///     visits.try_edit_coalesced(1, |visits| Ok::<_, !>(visits.entry(page).add(1)))?;
     /// }
     /// visits.flush_log();
     /// assert_eq!((visits.log_position(), visits.logged_events()), (1, 20));
-    /// # Ok::<(), rejoin::EditError<Infallible>>(())
+    /// # Ok::<(), rejoin::EditError<!>>(())
     /// ```
     ///
     /// # Errors

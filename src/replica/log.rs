@@ -76,7 +76,7 @@ pub(crate) struct Entry {
     pub(crate) events: Version,
     /// A write of a few bytes is stored inline. That takes no more memory, and there are many such
     /// writes.
-    pub(crate) bytes: SmallVec<[u8; 32]>,
+    pub(crate) bytes: SmallVec<u8, 32>,
     /// True if the bytes are the change of a single event, and not a whole delta.
     is_event: bool,
     /// True if peers must apply it together with the entry before.
@@ -178,7 +178,7 @@ impl<D: PortableDelta> Log<D> {
         let mut bytes = out.finish();
         let bytes = if bytes.capacity() <= MAX_SPARE {
             // The buffer is reused, so the entry gets a copy of exactly the right size.
-            let copy = SmallVec::from_slice(&bytes);
+            let copy = SmallVec::from(&bytes[..]);
             bytes.clear();
             self.spare = bytes;
             copy
@@ -221,7 +221,7 @@ impl<D: PortableDelta> Log<D> {
             if core::mem::replace(&mut last_names, &entry.names) != &entry.names[..] {
                 names.extend(entry.names.iter().copied());
             }
-            let (events, bytes) = (entry.events.clone(), SmallVec::from_slice(&entry.bytes));
+            let (events, bytes) = (entry.events.clone(), SmallVec::from(&entry.bytes[..]));
             entries.push(Entry { events, bytes, names: Numbers::new(), ..*entry });
         }
         let mut directory = self.name_table.directory(&Vec::from_iter(names));
@@ -380,8 +380,7 @@ impl<D> Log<D> {
         // The next record needs the deltas that are not stored.
         let end = self.stored.min(self.first.saturating_add(max));
         while self.first < end
-            && self.entries.front().is_some_and(|entry| known.covers(&entry.events))
-            && let Some(entry) = self.entries.pop_front()
+            && let Some(entry) = self.entries.pop_front_if(|entry| known.covers(&entry.events))
         {
             self.forget(&entry);
         }

@@ -15,7 +15,6 @@ mod tests;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::convert::Infallible;
 use core::fmt;
 
 use crate::causality::Version;
@@ -197,7 +196,7 @@ impl<S: DotStore + 'static> UndoLog<S> {
         replica: &mut Replica<S>,
         write: impl FnOnce(&mut Handle<'_, S>) -> R,
     ) -> Commit<R, Delta<S>> {
-        let write = |edit: &mut Handle<'_, S>| Ok::<R, Infallible>(write(edit));
+        let write = |edit: &mut Handle<'_, S>| Ok::<R, !>(write(edit));
         self.try_edit(replica, write).unwrap_or_else(EditError::raise)
     }
 
@@ -230,7 +229,7 @@ impl<S: DotStore + 'static> UndoLog<S> {
         now: u64,
         write: impl FnOnce(&mut Handle<'_, S>) -> R,
     ) -> Commit<R, Delta<S>> {
-        let write = |edit: &mut Handle<'_, S>| Ok::<R, Infallible>(write(edit));
+        let write = |edit: &mut Handle<'_, S>| Ok::<R, !>(write(edit));
         self.try_edit_at(replica, now, write).unwrap_or_else(EditError::raise)
     }
 
@@ -282,9 +281,9 @@ impl<S: DotStore + 'static> UndoLog<S> {
         }
         let write = |edit: &mut Handle<'_, S>| {
             S::revert(edit, inverse, &mut Reverting::new(Version::EMPTY, &successors, false));
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         };
-        replica.transact(None, None, write).map(|commit| commit.delta).unwrap_or_default()
+        replica.transact(None, None, write).map_or_default(|commit| commit.delta)
     }
 
     /// Ends a step: the next edit is undone apart from those before.
@@ -365,7 +364,7 @@ impl<S: DotStore + 'static> UndoLog<S> {
         let mut reverting = Reverting::new(&events, &self.successors, self.config.goes_over_others);
         let write = |edit: &mut Handle<'_, S>| {
             S::revert(edit, change, &mut reverting);
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         };
         // Values return with their former times, so only the hold of deleted elements needs one.
         let day = if self.has_system_time { day_of(system_time()) } else { self.day };

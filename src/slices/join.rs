@@ -141,7 +141,7 @@ impl<S: Columns> Staged<S> {
                     .filter(|facts| end_within(&**facts, facts.names(), Range::ALL, budget).is_empty());
                 let (encoded, decoded_bytes) =
                     if few.is_some() { (Arc::default(), slice.facts.len()) } else { (slice.facts, 0) };
-                let decoded = few.map(Causal::into_store).unwrap_or_default();
+                let decoded = few.map_or_default(Causal::into_store);
                 let part =
                     Part { from, to, encoded, decoded, decoded_bytes, omitted: slice.omitted, is_equal };
                 match (self.parts.last_mut(), theirs) {

@@ -243,9 +243,7 @@ where
     /// Returns the keys that the deltas and slices of other replicas have changed since the last call, each
     /// once it is merged, and some several times. They take memory until they are taken.
     pub fn take_merged_keys(&mut self) -> Vec<K> {
-        concrete::<K, S>(&mut self.slicer)
-            .map(|slices| core::mem::take(&mut slices.merged_keys))
-            .unwrap_or_default()
+        concrete::<K, S>(&mut self.slicer).map_or_default(|slices| core::mem::take(&mut slices.merged_keys))
     }
 
     /// Returns true if writers should wait (backpressure): the facts that they have replaced, and that

@@ -327,7 +327,7 @@ pub enum Account {
 
 impl Partial for BoundedCounter {
     /// The balances before each of the writes, in the order of the writes.
-    type Part = SmallVec<[(Account, u64); 1]>;
+    type Part = SmallVec<(Account, u64), 1>;
 
     fn put_back(&mut self, part: Self::Part) {
         // Several writes may have changed one account. The balance before the first of them is

@@ -228,7 +228,7 @@ mod tests {
             let json = serde_json::to_string(&float).unwrap();
             assert!(json.len() < 30, "{json}");
             assert_eq!(serde_json::from_str::<Total<f64>>(&json).unwrap(), float);
-            let bytes = postcard::to_stdvec(&float).unwrap();
+            let bytes = postcard::to_vec(&float).unwrap();
             assert_eq!((bytes.len(), postcard::from_bytes(&bytes)), (8, Ok(float)));
         }
         assert_eq!(serde_json::to_string(&Total::new(1.5_f32)).unwrap(), "\"1.5\"");

@@ -37,7 +37,7 @@ fn child() {
     let mut folder = Folder::open(path).unwrap();
     let (mut books, mut visits) =
         (folder.recover::<Books>("books").unwrap(), folder.recover::<Counter>("visits").unwrap());
-    for n in 0.. {
+    for n in 0..u32::MAX {
         books.edit(|books| books.insert(n % 100, format!("title {n}")));
         visits.edit(|visits| visits.add(1));
         let marks =

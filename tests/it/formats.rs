@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 fn travels<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
-    let bytes = postcard::to_stdvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     assert_eq!(&postcard::from_bytes::<T>(&bytes).unwrap(), value);
 }
 
@@ -43,14 +43,14 @@ fn lengths_are_written_before_the_elements() {
 /// Elements of no size take no bytes, so malicious input can claim any number of them.
 #[test]
 fn many_facts_without_a_size_are_refused_at_the_second_one() {
-    assert_eq!(postcard::to_stdvec(&Max::new(())).unwrap(), [1]);
-    let many = postcard::to_stdvec(&u64::MAX).unwrap();
+    assert_eq!(postcard::to_vec(&Max::new(())).unwrap(), [1]);
+    let many = postcard::to_vec(&u64::MAX).unwrap();
     assert!(postcard::from_bytes::<Max<()>>(&many).is_err());
     assert!(postcard::from_bytes::<Max<()>>(&[2]).is_err());
 
     let dot = Dot::new(ReplicaId::from_u128(1), 1).unwrap();
-    let events = postcard::to_stdvec(&Version::from_iter([dot])).unwrap();
-    let dot = postcard::to_stdvec(&dot).unwrap();
+    let events = postcard::to_vec(&Version::from_iter([dot])).unwrap();
+    let dot = postcard::to_vec(&dot).unwrap();
     let enabling = |adds: &[u8]| [&events[..], &[1], &dot, adds, &[0], &[0]].concat();
     assert!(postcard::from_bytes::<Delta<EwFlag>>(&enabling(&[1])).is_ok());
     assert!(postcard::from_bytes::<Delta<EwFlag>>(&enabling(&many)).is_err());

@@ -287,7 +287,7 @@ fn very_deep_nesting_is_refused_in_formats_that_do_not_count_it() {
     }
     let honest = |records| Replica::<Tree>::with_id(A).edit(|tree| write(tree, records)).delta;
     for records in [1, 2, 64] {
-        let bytes = postcard::to_stdvec(&honest(records)).unwrap();
+        let bytes = postcard::to_vec(&honest(records)).unwrap();
         assert_eq!(bytes, nested_in_postcard(records));
         assert_eq!(postcard::from_bytes::<Delta<Tree>>(&bytes).unwrap(), honest(records));
     }

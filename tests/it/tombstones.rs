@@ -158,8 +158,8 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
                         .edit_at(replica, now, |book| (0..=step % 2).for_each(|_| write(book, &mut random)))
                         .delta
                 }
-                7 | 8 => delta = undo.undo(replica).map(|undone| undone.delta).unwrap_or_default(),
-                9 => delta = undo.redo(replica).map(|undone| undone.delta).unwrap_or_default(),
+                7 | 8 => delta = undo.undo(replica).map_or_default(|undone| undone.delta),
+                9 => delta = undo.redo(replica).map_or_default(|undone| undone.delta),
                 10 => {
                     let before = replica.state().clone();
                     let fail = |book: &mut Handle<'_, Book>| {
@@ -201,7 +201,7 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
             assert_eq!(&Causal::<Book>::decode(&bytes).unwrap(), state, "seed {seed}, step {step}");
             #[cfg(feature = "serde")]
             assert_eq!(
-                &postcard::from_bytes::<Causal<Book>>(&postcard::to_stdvec(state).unwrap()).unwrap(),
+                &postcard::from_bytes::<Causal<Book>>(&postcard::to_vec(state).unwrap()).unwrap(),
                 state
             );
             dropped += usize::from(bytes.len() < oracle.encode().len());

@@ -260,7 +260,7 @@ fn write_note(note: &mut Handle<'_, Note>, n: u8) {
 }
 
 fn read_note(note: &Note) -> PlainNote {
-    (note.title.0.to_string(), note.draft.get().map(Text::to_string).unwrap_or_default(), note.likes.get())
+    (note.title.0.to_string(), note.draft.get().map_or_default(Text::to_string), note.likes.get())
 }
 
 fn write_map<S: DotStore>(map: &mut Handle<'_, Map<u8, S>>, n: u8, write: fn(&mut Handle<'_, S>, u8)) {

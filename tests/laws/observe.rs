@@ -104,7 +104,7 @@ impl Plain {
                 tree.entry(board.tree.parent(node).copied()).or_default().push((*node, value.get().copied()));
                 tree
             }),
-            poll: board.poll.get().map(PlainCard::of).unwrap_or_default(),
+            poll: board.poll.get().map_or_default(PlainCard::of),
         }
     }
 

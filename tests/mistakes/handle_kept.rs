@@ -1,7 +1,7 @@
 //! A handle that is used after its transaction. The borrow checker words the error.
 //!
 //! at most: 2
-//! says: `cart` is a reference that is only valid in the closure body
+//! says: `cart` is only valid in the closure body
 
 use rejoin::{OrSet, Replica, record};
 

@@ -42,8 +42,7 @@ pub(crate) fn preprocess(args: &[&str]) -> Result {
     }
     let (_, mut book): (Value, Value) = serde_json::from_reader(io::stdin().lock())?;
     let manifest = read("Cargo.toml")?;
-    let repository =
-        manifest.lines().find_map(|line| line.strip_prefix("repository = \"")?.strip_suffix('"'));
+    let repository = manifest.lines().find_map(|line| line.strip_circumfix("repository = \"", '"'));
     let mut site = Site { pages: HashSet::new(), repository };
     each_chapter(&mut book["items"], &mut |path, _| _ = site.pages.insert(path.to_owned()));
     each_chapter(&mut book["items"], &mut |path, chapter| {
@@ -143,7 +142,7 @@ fn check_site(site: &Path) -> Result<Vec<String>> {
                 None if address.is_empty() => file.clone(),
                 None => site.join(address),
             };
-            let original = address.strip_prefix(COPIES).and_then(|path| path.strip_suffix(".txt"));
+            let original = address.strip_circumfix(COPIES, ".txt");
             if let Some(original) = original.map(|path| root().join(path)).filter(|path| path.is_file()) {
                 fs::create_dir_all(to.with_file_name(""))?;
                 fs::copy(original, &to)?;
@@ -205,7 +204,7 @@ fn percent_decoded(text: &str) -> String {
             None => bytes.extend("%".bytes().chain(part.bytes())),
         }
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// Returns the paths in the pages, such as `Replica::edit`, whose last name is in no source file.

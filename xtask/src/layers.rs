@@ -70,7 +70,7 @@ fn with_comma(size: usize) -> String {
 /// Returns `name` for a line such as `pub mod name;`.
 fn declared_module(line: &str) -> Option<&str> {
     let line = if line.starts_with("pub") { line.split_once(' ')?.1 } else { line };
-    line.strip_prefix("mod ")?.strip_suffix(';')
+    line.strip_circumfix("mod ", ';')
 }
 
 /// Returns a source with empty lines in place of tests and comments, so that line numbers stay.

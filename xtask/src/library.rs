@@ -3,6 +3,7 @@
 //! Cargo resolves features for the packages that a command selects. A step that reuses the build of
 //! [`test`] therefore passes `--all-features`, and selects no package.
 
+use std::path::Path;
 use std::{env, fs};
 
 use crate::Result;
@@ -70,15 +71,18 @@ pub(crate) fn features(_: &[&str]) -> Result {
 pub(crate) fn no_std(_: &[&str]) -> Result {
     // In a shared directory, another step could replace `librejoin.rlib` with one that has std.
     let directory = target("no-std");
-    command("cargo build --quiet --package rejoin --no-default-features --features op,persist")
-        .env("CARGO_TARGET_DIR", &directory)
-        .run()?;
-    command(
-        "rustc --edition 2024 --crate-type staticlib -C panic=abort -L deps --extern rejoin=librejoin.rlib",
-    )
-    .arg(root().join("tests/no_std/lib.rs"))
-    .current_dir(directory.join("debug"))
-    .run()
+    let build = "cargo build --quiet --package rejoin --no-default-features --features op,persist";
+    let messages = command(build).arg("--message-format=json").env("CARGO_TARGET_DIR", &directory).read()?;
+    // Each dependency has a directory of its own.
+    let messages = messages.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+    let search = messages.filter_map(|message| {
+        Some(format!("-Ldependency={}", Path::new(message["filenames"][0].as_str()?).parent()?.display()))
+    });
+    command("rustc --edition 2024 --crate-type staticlib -C panic=abort --extern rejoin=librejoin.rlib")
+        .args(search)
+        .arg(root().join("tests/no_std/lib.rs"))
+        .current_dir(directory.join("debug"))
+        .run()
 }
 
 pub(crate) fn examples(_: &[&str]) -> Result {

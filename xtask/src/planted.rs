@@ -196,10 +196,8 @@ pub(crate) fn run(names: &[&str]) -> Result {
         let (is_missed, output) = logged(run.env("RUSTFLAGS", "-A warnings"), &target("planted/tests.log"))?;
         fs::write(&path, source)?;
 
-        let failed: Vec<&str> = output
-            .lines()
-            .filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"))
-            .collect();
+        let failed: Vec<&str> =
+            output.lines().filter_map(|line| line.strip_circumfix("test ", " ... FAILED")).collect();
         println!("{}  {name}: {} tests", if is_missed { "MISSED" } else { "caught" }, failed.len());
         failed.iter().take(4).for_each(|test| println!("        {test}"));
         if is_missed {

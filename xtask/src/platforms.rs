@@ -2,7 +2,6 @@
 //! operating system. Documentation tests are left out.
 
 use std::env;
-use std::path::Path;
 use std::process::Command;
 
 use crate::Result;
@@ -38,20 +37,14 @@ pub(crate) fn run(platforms: &[&str]) -> Result {
 }
 
 /// Returns a command of Cargo for a target. If rustup has no standard library for the target, the
-/// command builds these crates of it from Debian's sources.
+/// command builds these crates of it from its source.
 fn cargo(arguments: &str, target: &str, crates: &str) -> Result<Command> {
     let mut cargo = command(&format!("cargo {arguments} --target {target}"));
     // The tests are optimised, since qemu is slow. Overflow checks and debug assertions stay on.
     cargo.env("CARGO_PROFILE_TEST_OPT_LEVEL", "1");
     if command("rustup target add").arg(target).run().is_err() {
-        if !Path::new("/usr/bin/rustc").exists() {
-            return Err(format!(
-                "this step cannot run here: rustup has no {target}, and Debian's rustc-web, \
-                 libstd-rust-web-dev and rust-web-src are not installed"
-            )
-            .into());
-        }
-        cargo.env("RUSTC", "/usr/bin/rustc").env("RUSTC_BOOTSTRAP", "1").arg(format!("-Zbuild-std={crates}"));
+        command("rustup component add rust-src").run()?;
+        cargo.env("RUSTC_BOOTSTRAP", "1").arg(format!("-Zbuild-std={crates}"));
     }
     Ok(cargo)
 }

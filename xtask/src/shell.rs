@@ -27,7 +27,7 @@ pub(crate) fn command(line: &str) -> Command {
 /// Returns a command that runs a program in the root of the repository.
 pub(crate) fn program(path: impl AsRef<Path>) -> Command {
     let mut command = Command::new(path.as_ref());
-    command.current_dir(root()).env("PATH", search_path(None)).env("CARGO_TARGET_DIR", target(""));
+    command.current_dir(root()).env("PATH", search_path()).env("CARGO_TARGET_DIR", target(""));
     // Builds and checks then share their dependencies with the tests.
     command.env("CARGO_PROFILE_DEV_PANIC", "unwind");
     // Cargo sets these variables for xtask. Some build scripts watch them, and would run again.
@@ -39,18 +39,17 @@ pub(crate) fn program(path: impl AsRef<Path>) -> Command {
     command
 }
 
-/// Returns `PATH` with the tools that `.ci/run` installs, and optionally a directory before all.
-pub(crate) fn search_path(first: Option<&Path>) -> std::ffi::OsString {
+/// Returns `PATH` with the tools that `.ci/run` installs.
+fn search_path() -> std::ffi::OsString {
     let path = env::var_os("PATH").unwrap_or_default();
     let last = [target("tools/bin"), "/usr/sbin".into()];
-    env::join_paths(first.map(PathBuf::from).into_iter().chain(env::split_paths(&path)).chain(last))
-        .unwrap_or(path)
+    env::join_paths(env::split_paths(&path).chain(last)).unwrap_or(path)
 }
 
 /// Returns whether a program is installed.
 pub(crate) fn is_installed(program: &str) -> bool {
     let file = format!("{program}{}", env::consts::EXE_SUFFIX);
-    env::split_paths(&search_path(None)).any(|directory| directory.join(&file).is_file())
+    env::split_paths(&search_path()).any(|directory| directory.join(&file).is_file())
 }
 
 /// Fails unless the programs are installed.
@@ -100,7 +99,7 @@ pub(crate) fn logged(command: &mut Command, log: &Path) -> Result<(bool, String)
     let file = fs::File::create(log)?;
     let status = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).status();
     let status = status.map_err(|error| format!("`{}`: {error}", describe(command)))?;
-    Ok((status.success(), String::from_utf8_lossy(&fs::read(log)?).into_owned()))
+    Ok((status.success(), String::from_utf8_lossy_owned(fs::read(log)?)))
 }
 
 /// A process that is killed when this value is dropped.

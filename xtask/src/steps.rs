@@ -67,7 +67,6 @@ pub(crate) const STEPS: &[Step] = &[
     step(Background, "stories", "10 min", node::stories, "all stories of `rejoin sim`; builds the optimised node"),
     step(Background, "clippy", "6 min", library::clippy, "clippy, with warnings denied"),
     step(Background, "features", "2 min", library::features, "combinations of the library's features"),
-    step(Background, "msrv [node]", "40 s", release::msrv, "the library, or the node, with the minimum Rust version"),
     step(Background, "public [update]", "40 s", library::public, "the public items are those of docs/public.txt"),
     step(Background, "no-std", "20 s", library::no_std, "a library without std links"),
     step(Background, "docs", "30 s", book::run, "rustdoc, the site of docs/, and their links"),

@@ -9,6 +9,8 @@
 use std::hint::black_box;
 use std::time::Instant;
 
+use bincode::config::legacy;
+use bincode::serde::{decode_from_slice, encode_to_vec};
 use rejoin::{Codec, LwwRegister, Map, OrSet, Replica, ReplicaId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -55,12 +57,17 @@ impl Row {
     }
 
     fn serde<T: Serialize + DeserializeOwned>(&self, whose: &str, value: &T) {
-        let bytes = postcard::to_stdvec(value).unwrap();
+        let bytes = postcard::to_vec(value).unwrap();
         let decode = best(|| postcard::from_bytes::<T>(&bytes).unwrap());
-        self.print(&format!("{whose}, postcard"), bytes.len(), best(|| postcard::to_stdvec(value)), decode);
-        let bytes = bincode::serialize(value).unwrap();
-        let decode = best(|| bincode::deserialize::<T>(&bytes).unwrap());
-        self.print(&format!("{whose}, bincode"), bytes.len(), best(|| bincode::serialize(value)), decode);
+        self.print(&format!("{whose}, postcard"), bytes.len(), best(|| postcard::to_vec(value)), decode);
+        let bytes = encode_to_vec(value, legacy()).unwrap();
+        let decode = best(|| decode_from_slice::<T, _>(&bytes, legacy()).unwrap());
+        self.print(
+            &format!("{whose}, bincode"),
+            bytes.len(),
+            best(|| encode_to_vec(value, legacy())),
+            decode,
+        );
     }
 }
 

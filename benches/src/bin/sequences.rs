@@ -183,7 +183,7 @@ impl Text for Cola {
 
     fn edit_one(&mut self, edit: &Edit) -> Vec<u8> {
         let mut message = Vec::new();
-        self.write(edit, |edit| _ = postcard::to_io(&edit, &mut message).unwrap());
+        self.write(edit, |edit| message = postcard::to_extend(&edit, std::mem::take(&mut message)).unwrap());
         message
     }
 
@@ -205,7 +205,7 @@ impl Text for Cola {
     }
 
     fn save(&mut self) -> Vec<u8> {
-        postcard::to_stdvec(&(self.places.encode().as_bytes(), self.text.to_string())).unwrap()
+        postcard::to_vec(&(self.places.encode().as_bytes(), self.text.to_string())).unwrap()
     }
 
     fn load(bytes: &[u8]) -> Self {

@@ -41,9 +41,9 @@ impl<S: Default + Clone + CvRDT + Serialize> Replica for Crdts<S> {
     }
 
     fn encoded(&self) -> Vec<(&'static str, usize)> {
-        let postcard = postcard::to_stdvec(&self.state).unwrap();
+        let postcard = postcard::to_vec(&self.state).unwrap();
         vec![
-            ("bincode", bincode::serialized_size(&self.state).unwrap() as usize),
+            ("bincode", bincode::serde::encode_to_vec(&self.state, bincode::config::legacy()).unwrap().len()),
             ("postcard", postcard.len()),
         ]
     }

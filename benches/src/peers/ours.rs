@@ -63,7 +63,7 @@ where
     }
 
     fn encoded(&self) -> Vec<(&'static str, usize)> {
-        let postcard = postcard::to_stdvec(self.0.state()).unwrap();
+        let postcard = postcard::to_vec(self.0.state()).unwrap();
         vec![("its own", self.0.state().encode().len()), ("postcard", postcard.len())]
     }
 }

@@ -10,7 +10,6 @@
 //! ```
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
@@ -136,7 +135,7 @@ impl<T: Shared> Doc<T> {
             (_, Some(Access::Read)) => return Err(Refusal::ReadOnly.into()),
             _ => {}
         }
-        let commit = replica.try_edit(|data| Ok::<R, Infallible>(write(data))).map_err(Error::Edit)?;
+        let commit = replica.try_edit(|data| Ok::<R, !>(write(data))).map_err(Error::Edit)?;
         channel.handle_edit(replica);
         self.wake.notify();
         Ok(commit.value)

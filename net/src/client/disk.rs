@@ -173,5 +173,8 @@ fn changed_at(path: &Path) -> std::io::Result<String> {
 
 /// Returns the name of a document's replica in the folder.
 pub(super) fn root(name: &str) -> String {
-    if name.len() <= MAX_PLAIN_NAME_BYTES { name.into() } else { format!("\0{:x}", Sha256::digest(name)) }
+    if name.len() <= MAX_PLAIN_NAME_BYTES {
+        return name.into();
+    }
+    Sha256::digest(name).iter().fold("\0".into(), |digits, byte| format!("{digits}{byte:02x}"))
 }

@@ -1,6 +1,5 @@
 //! The handle through which an application reads and edits a document.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
@@ -72,7 +71,7 @@ impl<T: Data> Doc<T> {
     /// reported that the document is read-only or deleted.
     pub async fn edit<R>(&self, write: impl FnOnce(&mut Handle<'_, T>) -> R) -> Result<R, Error> {
         self.write(|State { replica, undo, .. }| {
-            let write = |data: &mut Handle<'_, T>| Ok::<R, Infallible>(write(data));
+            let write = |data: &mut Handle<'_, T>| Ok::<R, !>(write(data));
             let commit = match undo {
                 Some(undo) => undo.try_edit(replica, write),
                 None => replica.try_edit(write),

@@ -52,7 +52,7 @@ pub(super) async fn resend(connection: Arc<Connection>, disk: Disk) {
             while is_waiting() && updates.changed().await.is_ok() {}
         }
     };
-    let names = names.map(|(names, _)| names).unwrap_or_default();
+    let names = names.map_or_default(|(names, _)| names);
     futures_util::stream::iter(names).for_each_concurrent(MAX_RESENT, send).await;
 }
 

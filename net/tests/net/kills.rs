@@ -61,9 +61,8 @@ async fn no_confirmed_edit_is_lost() {
             command.env(CHILD, format!("{name} {address} {}", directory.path().display())).spawn().unwrap();
         let (lines, confirmed) = (BufReader::new(child.stdout.take().unwrap()).lines(), confirmed.clone());
         std::thread::spawn(move || {
-            let items = lines.filter_map(|line| {
-                Some(line.ok()?.strip_prefix("confirmed ")?.strip_suffix('.')?.to_owned())
-            });
+            let items =
+                lines.filter_map(|line| Some(line.ok()?.strip_circumfix("confirmed ", '.')?.to_owned()));
             items.for_each(|item| _ = confirmed.lock().unwrap().insert(item));
         });
         Some(Process(child))

@@ -28,6 +28,7 @@ mod objects;
 mod service;
 mod uploads;
 
+use std::fmt::Write;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -43,7 +44,7 @@ use s3s::host::{S3Host, VirtualHost};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3, S3Request, S3Result, dto, s3_error};
 
-use self::guard::{Access, Budgets};
+use self::guard::{Access, Budgets, Withheld};
 use self::keep_alive::KeepAlive;
 use self::limits::{Guests, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
@@ -68,6 +69,13 @@ pub(crate) fn routes(
     let [mut builder, trusting] = [service.clone(), service].map(|service| {
         let (mut builder, mut config) = (S3ServiceBuilder::new(service), S3Config::default());
         config.xml_max_body_size = MAX_BUFFERED_BYTES;
+        // The operations have a higher limit.
+        config.put_object_max_size = None;
+        // With `?x-id=PutObject`, a copy would overwrite its target with nothing.
+        config.operation_id_routing = false;
+        // The body of a request for STS is read before its signature is checked.
+        config.sig_v4_allowed_services = vec!["s3".into()];
+        config.unsigned_amz_header_allowlist = guard::movable_headers().collect();
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
         builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
@@ -149,21 +157,18 @@ async fn answer(
     };
     let answer = answer.unwrap_or_else(|refusal| refusal.to_http_response().ok());
     let Some(answer) = answer else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
-    // `s3s` takes this status for an error, and adds a body.
-    let (has_body, is_error) = (answer.status() != StatusCode::NOT_MODIFIED, !answer.status().is_success());
     let range = headers::text(answer.headers(), "content-range");
     let size = range.and_then(|range| range.strip_prefix("bytes */")?.parse().ok());
     let mut answer = answer.map(|body| match body.bytes() {
-        _ if !has_body => Body::empty(),
         Some(xml) => {
-            let xml = correct_xml(xml, is_error, size);
+            let xml = correct_xml(xml, size);
             lease.set(xml.len());
             Bytes::from_owner(Unsent::new(xml, lease)).into()
         }
         // Objects come as streams.
         None => Body::new(body),
     });
-    // It also ignores the status that an operation has chosen.
+    // `s3s` ignores the status that an operation has chosen.
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
@@ -190,21 +195,30 @@ async fn delete_objects(
     service.call(request.body(xml.into()).ok()?).await.ok()
 }
 
-/// Escapes the carriage returns in XML, which a parser would turn into line feeds, and gives each error a message,
-/// which some clients require. That of an unsatisfiable range also gets the size of the object, by which Amazon's
-/// CRT recognises an empty one.
-fn correct_xml(xml: Bytes, is_error: bool, size: Option<u64>) -> Bytes {
-    if !is_error && !xml.contains(&b'\r') {
-        return xml;
-    }
-    let mut xml = String::from_utf8_lossy(&xml).replace('\r', "&#13;");
-    if let Some(size) = size {
-        xml = xml.replace("</Error>", &format!("<ActualObjectSize>{size}</ActualObjectSize></Error>"));
-    }
-    let code = xml.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
-    match code.filter(|_| is_error && !xml.contains("<Message>")) {
-        Some((code, _)) => xml.replace("</Code>", &format!("</Code><Message>{code}</Message>")).into(),
-        None => xml.into(),
+/// Stands for the `&` of a character reference until the XML is written. XML has no use for this character.
+const AMPERSAND: char = '\u{ffff}';
+
+/// Returns a key for an answer in XML. As with Amazon, control characters become references: `s3s` would fail on them.
+fn xml_text(key: &str) -> String {
+    key.chars().fold(String::new(), |mut text, character| {
+        match character {
+            '\0'..'\t' | '\x0b'..' ' | AMPERSAND => _ = write!(text, "{AMPERSAND}#{};", u32::from(character)),
+            _ => text.push(character),
+        }
+        text
+    })
+}
+
+/// Completes the references of [`xml_text`]. The error for an unsatisfiable range gets the size of the object, by which
+/// Amazon's CRT recognises an empty one.
+fn correct_xml(xml: Bytes, size: Option<u64>) -> Bytes {
+    let text = String::from_utf8_lossy(&xml);
+    match size {
+        Some(size) => {
+            text.replace("</Error>", &format!("<ActualObjectSize>{size}</ActualObjectSize></Error>")).into()
+        }
+        None if text.contains(AMPERSAND) => text.replace(AMPERSAND, "&").into(),
+        None => xml,
     }
 }
 
@@ -213,7 +227,8 @@ macro_rules! operations {
     ($($name:ident: $input:ident -> $output:ident = $function:path,)*) => {
         #[async_trait]
         impl S3 for Service {
-            $(async fn $name(&self, request: S3Request<dto::$input>) -> Answer<dto::$output> {
+            $(async fn $name(&self, mut request: S3Request<dto::$input>) -> Answer<dto::$output> {
+                request.headers.extend(request.extensions.remove::<Withheld>().unwrap_or_default().0);
                 $function(self, request).await
             })*
         }

@@ -383,7 +383,7 @@ impl Cluster {
             let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
             frames.map(|frame| frame.encode().into()).collect()
         });
-        let rounds: Vec<_> = self.expiry.questions.drain(..).collect();
+        let rounds: Vec<_> = std::mem::take(&mut self.expiry.questions);
         self.links.is_late = false;
         self.keep_no_large_write_for_absent(keys);
         self.shorten_logs(keys);

@@ -12,8 +12,6 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use rejoin_allocator::{DEFAULT_PURGE_DELAY, set_purge_delay};
-
 use super::Db;
 use super::fragmentation::Fragmentation;
 use super::heap::HeapBudget;
@@ -22,7 +20,9 @@ use crate::jetstream::ShardCache;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::Stream;
 use crate::keyspace::entry::{Blob, View};
-use crate::system::{allocated, disable_huge_pages, release_free_memory, resident, resident_code};
+use crate::system::{
+    allocated, disable_huge_pages, release_free_memory, resident, resident_code, set_purge_delay,
+};
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -52,6 +52,8 @@ const MAX_ITERATION_BYTES: u64 = 8 << 20;
 const MIN_LARGE_EVENT_BYTES: u64 = 16 << 10;
 /// The time for which the allocator keeps such pages for the next large values, in milliseconds.
 const LONG_PURGE_DELAY: u16 = 1_000;
+/// The time for which it keeps free pages otherwise.
+const DEFAULT_PURGE_DELAY: u16 = 50;
 
 // All threads share the pool, since `--memory` limits the process.
 static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);

@@ -67,7 +67,7 @@ impl Db {
 
     /// Evicts a counter that has grown for an absent member, while there is still room for its reset.
     fn evict_large_counter(&mut self, limit: u64, has_old_expiries: bool) {
-        self.keys.track_large_counters(Some(limit).filter(|_| self.memory.heap.absent > 0));
+        self.keys.track_large_counters((self.memory.heap.absent > 0).then_some(limit));
         let room = limit.saturating_sub(self.memory.heap.resident());
         let key = self.keys.counters_beyond(room).find(|key| self.may_evict(key)).cloned();
         if let Some(key) = key.filter(|_| !has_old_expiries && self.may_write().is_ok()) {

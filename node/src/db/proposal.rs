@@ -120,9 +120,9 @@ impl Request {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("all sequences have known lengths")
+    postcard::to_vec(value).expect("all sequences have known lengths")
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<T> {
-    postcard::from_bytes(bytes)
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, &'static str> {
+    postcard::from_bytes(bytes).map_err(|_| "the bytes are damaged, or those of another version")
 }

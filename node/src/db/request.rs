@@ -33,7 +33,7 @@ use crate::ticket::Ticket;
 /// The time in which a request that waits for its keys is tried again, also from another thread, in milliseconds.
 const RETRY_TIME: u64 = 10;
 
-pub(crate) type ShardList = SmallVec<[usize; 4]>;
+pub(crate) type ShardList = SmallVec<usize, 4>;
 
 /// The part of a request that its protocol supplies.
 pub(crate) trait Operation {

@@ -33,7 +33,7 @@ impl Db {
 
     /// Keeps shards open that are open now.
     pub(crate) fn pin(&self, shards: &[usize]) -> ShardPin {
-        self.cache.as_ref().map(|cache| cache.pin(shards)).unwrap_or_default()
+        self.cache.as_ref().map_or_default(|cache| cache.pin(shards))
     }
 
     /// Queues a request for shards. [`Wake::Loaded`] ends its wait.

@@ -138,7 +138,8 @@ impl Nats {
             _ => connect,
         };
         if let Some(authority) = &options.tls_ca {
-            connect = connect.add_root_certificates(authority.clone());
+            // The authority may be meant for the peers alone. The URL decides whether NATS needs TLS.
+            connect = connect.add_root_certificates(authority.clone()).tls_optional();
         }
         let client = connect.connect(&servers).await?;
         let mut context = match &options.nats_domain {

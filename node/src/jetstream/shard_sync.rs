@@ -693,7 +693,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         // With a single event that no delta has, all followers would have to read the snapshot.
         bytes.keep_alive(self.append_all(deltas)).await?;
-        let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
+        let earlier = self.pointer.as_ref().map_or_default(|pointer| pointer.earlier.clone());
         let inline = bytes.take(if has_parts { 0 } else { MAX_INLINE_BYTES });
         let sent = append_parts(stream, shard, snapshot, bytes).await;
         // If the stream is full, other shards need the room.

@@ -4,8 +4,6 @@
 //! Only a node with one log coalesces. The strong keyspace must know the size of each request, and JetStream
 //! gets joined deltas anyway.
 
-use std::convert::Infallible;
-
 use rejoin::EditError;
 use rejoin::kernel::Handle;
 
@@ -68,7 +66,7 @@ impl Keyspace {
         let joined = self.coalescing.joined;
         let cleared = self.edit_shard(shard, |keys| {
             clear(&mut keys.entry(key.into()));
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         cleared.unwrap_or_else(|refused| panic!("{refused}"));
         self.coalescing.joined = joined;

@@ -686,7 +686,7 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
             repeat_expiry(entry, expires_at);
         }
     }
-    let bases = entry.text.get().map(bases_of).unwrap_or_default();
+    let bases = entry.text.get().map_or_default(bases_of);
     let Some((base, others)) = bases.split_last() else { return };
     entry.more.edit(|more| {
         more.large.edit(|large| {

@@ -652,7 +652,7 @@ impl Keyspace {
         let mut part = RemovedPart {
             set: more.set.inner().iter().skip(first).take(len).map(|(member, _)| member.clone()).collect(),
             hash: names(&more.hash),
-            sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
+            sorted: more.sorted.get().map_or_default(|sorted| names(sorted.inner())),
             list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
             stream: self.stream_parts_of(key).skip(first).take(len).collect(),
             pages,

@@ -145,7 +145,7 @@ impl Keyspace {
 pub(super) fn draws<I: ExactSizeIterator + Clone>(
     shards: impl Iterator<Item = I>,
 ) -> impl Iterator<Item = I::Item> {
-    let shards: SmallVec<[I; 1]> = shards.collect();
+    let shards: SmallVec<I, 1> = shards.collect();
     let total: usize = shards.iter().map(I::len).sum();
     std::iter::from_fn(move || {
         let (shard, at) = locate(shards.iter().map(I::len), fastrand::usize(..total.max(1)))?;

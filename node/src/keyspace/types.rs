@@ -12,7 +12,6 @@ pub(crate) mod stream;
 mod string;
 pub(crate) mod zset;
 
-use std::convert::Infallible;
 use std::slice::Chunks;
 
 use rejoin::Version;
@@ -114,7 +113,7 @@ impl Keyspace {
 
     /// Writes to a key without changing its expiry, which it [repeats](repeat_expiry).
     pub(super) fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        let Ok(value) = self.try_update(key, |entry| Ok::<R, Infallible>(write(entry)));
+        let Ok(value) = self.try_update(key, |entry| Ok::<R, !>(write(entry)));
         value
     }
 
@@ -209,9 +208,11 @@ impl Keyspace {
                     items.iter().for_each(|item| list::add(&mut more.list, list::End::Right, item))
                 }
                 Value::Set(members) => more.set.extend(members.into_iter().map(Into::into)),
-                Value::Hash(all) => {
-                    all.chunks_exact(2).for_each(|pair| set_field(&mut more.hash, &pair[0], &*pair[1]))
-                }
+                Value::Hash(all) => all
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .for_each(|[field, value]| set_field(&mut more.hash, field, &**value)),
                 Value::Stream(contents) => edit_stream(more, |stream| fill(stream, contents)),
                 Value::Sorted(members) => more.sorted.edit(|sorted| {
                     for (score, member) in members {

@@ -84,7 +84,7 @@ pub(super) struct Put {
 impl Call {
     /// Returns the reply; `None` if the connection has failed.
     pub(super) async fn send(&self, connection: &mut Connection) -> Option<Buffer> {
-        connection.send_within(&postcard::to_stdvec(self).ok()?, TIMEOUT).await.ok()?;
+        connection.send_within(&postcard::to_vec(self).ok()?, TIMEOUT).await.ok()?;
         // The peer fetches the chunks meanwhile, with timeouts of its own.
         let max_wait = if matches!(self, Call::Stage(..)) { 60 * TIMEOUT } else { TIMEOUT };
         let mut reply = Buffer::with_capacity(if matches!(self, Call::Get(_)) { CHUNK_BYTES } else { 1 });
@@ -233,7 +233,7 @@ impl Exchange {
     async fn offer(&self, peer: &str) -> Option<(Connection, Call)> {
         let mut connection =
             timeout(TIMEOUT, self.peers.open_calls(&peer.parse().ok()?, PROTOCOL)).await.ok()?.ok()?;
-        let offer = postcard::to_stdvec(&Call::Offer(self.peers.name.to_string())).ok()?;
+        let offer = postcard::to_vec(&Call::Offer(self.peers.name.to_string())).ok()?;
         connection.send_within(&offer, TIMEOUT).await.ok()?;
         let first = Call::receive(&mut connection).await?;
         Some((connection, first))

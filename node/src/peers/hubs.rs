@@ -14,7 +14,6 @@
 //! a retirement.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ impl Callers {
 impl Peers {
     /// Keeps the hub linked with that of a connected node, until this future is dropped. `called` is the
     /// address of that node, if this one has opened the connection.
-    pub(super) async fn link_hubs(&self, id: NodeId, called: Option<Address>) -> Infallible {
+    pub(super) async fn link_hubs(&self, id: NodeId, called: Option<Address>) -> ! {
         let _link = match (&self.documents, called) {
             (Some(documents), Some(address)) => {
                 self.keep_calling(documents, &address).await;

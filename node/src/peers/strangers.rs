@@ -44,7 +44,7 @@ impl<T> Strangers<T> {
 
     /// Removes the oldest connection, if it is overdue.
     pub(crate) fn pop_if(&mut self, is_overdue: impl FnOnce(&T) -> bool) -> Option<T> {
-        if self.queue.front().is_some_and(is_overdue) { self.queue.pop_front() } else { None }
+        self.queue.pop_front_if(|oldest| is_overdue(oldest))
     }
 }
 

@@ -2,7 +2,6 @@
 //! [list of members](crate::cluster::membership), through Raft: without a majority, nothing changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -176,7 +175,7 @@ impl Group {
     }
 
     /// Founds the group for the keys of a backup, as soon as that is possible.
-    pub(super) async fn found_restored(&self) -> Infallible {
+    pub(super) async fn found_restored(&self) -> ! {
         while self.directory.join(RESTORED).exists() {
             if self.list().await.is_ok_and(|list| !list.may_be_incomplete)
                 && let Err(error) = self.found().await
@@ -246,7 +245,7 @@ impl Group {
     }
 
     /// Looks for the running nodes, while this one leads or has no leader. The leader also changes the group.
-    pub(super) async fn follow_members(&self, raft: &Raft, group: u64) -> Infallible {
+    pub(super) async fn follow_members(&self, raft: &Raft, group: u64) -> ! {
         let mut heard = Instant::now();
         loop {
             let has_leader = self.status().await.is_some_and(|status| status.leader.is_some());
@@ -353,7 +352,7 @@ fn next_change(
     };
     let voters = group.get_joint_config().last()?.difference(&gone).copied();
     let voters: BTreeSet<u64> =
-        voters.chain(group.learner_ids().filter(is_current)).take(MAX_VOTERS).collect();
+        voters.chain(group.non_write_voter_ids().filter(is_current)).take(MAX_VOTERS).collect();
     if group.get_joint_config().iter().ne([&voters]) {
         return (!voters.is_empty()).then_some(ChangeMembers::ReplaceAllVoters(voters));
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::VoteOf;
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::machine::{self, Snapshot};
-use super::{Group, Member, RESTART_PAUSE, Types, blocking, lock};
+use super::{Group, HEARTBEAT, Member, RESTART_PAUSE, Types, blocking, lock};
 use crate::db::handle::Class;
 use crate::db::proposal::{Request, decode, encode};
 use crate::keyspace::entry::Blob;
@@ -67,7 +67,7 @@ pub(super) enum Call {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Reply {
     Hello(Hello),
-    Appended(AppendEntriesResponse<Types>),
+    Appended(StreamAppendResult<Types>),
     Voted(VoteResponse<Types>),
     Received(bool),
     Installed(SnapshotResponse<Types>),
@@ -118,7 +118,7 @@ impl Network {
     }
 
     pub(super) fn of(&self, group: u64) -> Client {
-        Client { network: self.clone(), target: [group, 0], address: String::new() }
+        Client { network: self.clone(), target: [group, 0], address: String::new(), is_heartbeat: false }
     }
 
     #[cfg(feature = "demo")]
@@ -188,16 +188,20 @@ pub(super) struct Client {
     network: Network,
     target: Target,
     address: String,
+    is_heartbeat: bool,
 }
 
 impl Client {
     async fn call<R>(&self, call: Call, read: fn(Reply) -> Option<R>) -> Result<R, RPCError<Types>> {
-        let reply = self.network.call(&self.address, self.target, &call).await;
+        // Raft sends no heartbeat while the last one is unanswered, so one stalled connection would cause an election.
+        let limit = if self.is_heartbeat { Duration::from_millis(HEARTBEAT) } else { Duration::MAX };
+        let reply = timeout(limit, self.network.call(&self.address, self.target, &call)).await;
+        let reply = reply.unwrap_or_else(|elapsed| Err(elapsed.into()));
         Ok(reply.and_then(|reply| expected(read(reply))).map_err(|error| Unreachable::new(&error))?)
     }
 
     async fn send_snapshot(&self, vote: VoteOf<Types>, mut file: std::fs::File) -> io::Result<Reply> {
-        let Client { network, target, address } = self;
+        let Client { network, target, address, .. } = self;
         let address = &network.address_of(target[1], address);
         let (mut connection, size) = (network.connect(address).await?, file.metadata()?.len());
         file = blocking(move || machine::verify(file)).await.inspect_err(|_| {
@@ -235,7 +239,12 @@ impl RaftNetworkFactory<Types> for Client {
             network: self.network.clone(),
             target: [self.target[0], id],
             address: member.address.clone(),
+            is_heartbeat: false,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, id: u64, member: &Member) -> Self {
+        Client { is_heartbeat: true, ..self.new_client(id, member).await }
     }
 }
 
@@ -246,9 +255,9 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let read = |reply| if let Reply::Appended(response) = reply { Some(response) } else { None };
-        self.call(Call::Append(request), read).await
+        Ok(self.call(Call::Append(request), read).await?.map_err(Into::into))
     }
 
     async fn vote(
@@ -333,7 +342,8 @@ impl Group {
         match call {
             Call::Hello { .. } => unreachable!("it was answered"),
             Call::Append(request) => {
-                raft.append_entries(request).await.map(Reply::Appended).map_err(io::Error::other)
+                let result = raft.append_entries(request).await.map_err(io::Error::other)?;
+                Ok(Reply::Appended(result.map_err(Into::into)))
             }
             Call::PreVote(request) => {
                 raft.pre_vote(request).await.map(Reply::Voted).map_err(io::Error::other)

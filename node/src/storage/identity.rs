@@ -210,10 +210,10 @@ fn places(data: &Path) -> io::Result<String> {
 
 pub(super) fn place(file: &Path) -> io::Result<String> {
     let about = fs::metadata(file)?;
-    #[cfg(unix)]
-    let inode = std::os::unix::fs::MetadataExt::ino(&about);
-    #[cfg(not(unix))]
-    let inode = 0;
+    let inode = cfg_select! {
+        unix => std::os::unix::fs::MetadataExt::ino(&about),
+        _ => 0,
+    };
     // Some file systems do not record the time.
     let created = about.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     Ok(format!("{inode} {}", created.unwrap_or_default().as_nanos()))

@@ -97,7 +97,7 @@ impl Voter {
         directory.parent().map_or(Ok(()), files::sync_directory)?;
         // Without the time of its creation, a copy of a file may get the same place.
         let is_unique = has_stopped && file.metadata()?.created().is_ok();
-        let marked_at = Some(changed_at(&path)?).filter(|_| !is_unique);
+        let marked_at = (!is_unique).then_some(changed_at(&path)?);
         let voter = Voter { id, group, mark, place: places(&path)?, marked_at };
         files::write(directory, VOTER, &serde_json::to_string(&voter)?)?;
         with_extension(directory, MARK).filter(|old| *old != path).try_for_each(fs::remove_file)

@@ -307,7 +307,7 @@ fn restore(cluster: &mut Cluster, rng: &mut Rng) {
 fn change(verb: &str, other: &str, asked: usize) -> Result<(), String> {
     let args = [verb, other, &url(asked), "--yes", "--password", "/run/password"];
     let output = Command::new(program()).args(args).output().unwrap();
-    output.status.success().then_some(()).ok_or(format!("{verb}: {output:?}"))
+    output.status.success().ok_or(format!("{verb}: {output:?}"))
 }
 
 /// Retires a node, and starts it again after the others have gone on without it.
@@ -338,8 +338,7 @@ fn retire(cluster: &mut Cluster, rng: &mut Rng) {
         eventually(|| Client::new(node).redis(&["FLUSHALL"]).map_err(|error| error.to_string()));
     }
     apart.mend(cluster);
-    let says_retired =
-        |text: &str| text.contains("retired").then_some(()).ok_or(format!("not retired: {text}"));
+    let says_retired = |text: &str| text.contains("retired").ok_or(format!("not retired: {text}"));
     eventually(|| says_retired(&cluster.hosts[node].output()[printed..]));
     eventually(|| says_retired(&Client::new(node).put("key", "refused").unwrap_err()));
 

@@ -132,7 +132,7 @@ fn slow_consumer(layout: Layout) -> Cluster {
                 .lines()
                 .any(|line| line.contains("Slow Consumer") && line.contains(&node))
         };
-        layout.servers().any(is_dropped).then_some(()).ok_or("no server reports a slow consumer".into())
+        layout.servers().any(is_dropped).ok_or("no server reports a slow consumer".into())
     });
     Fault::Pause(0).mend(&mut cluster);
     cluster
@@ -150,14 +150,14 @@ fn absent_for_an_hour(layout: Layout) -> Cluster {
     // The loader only warns if it cannot preload the library that fakes clocks.
     eventually(|| {
         let offset = Client::new(0).metric("rejoin_clock_offset_milliseconds")?;
-        (offset >= 3_000_000).then_some(()).ok_or("the clock has not jumped".into())
+        (offset >= 3_000_000).ok_or("the clock has not jumped".into())
     });
     eventually(|| {
         (0..TAGS).for_each(|tag| pad(1, tag));
         thread::sleep(Duration::from_secs(1));
         let first = stream.request("MSG.GET", &json!({"seq": 1, "next_by_subj": "rejoin.shards.*.*.delta"}));
         let first = first?["message"]["seq"].as_u64().unwrap();
-        (first > stream.last).then_some(()).ok_or(format!("delta {first} is not purged"))
+        (first > stream.last).ok_or(format!("delta {first} is not purged"))
     });
     // No connection survives an hour, and this one would still deliver the purged messages.
     for server in layout.servers() {

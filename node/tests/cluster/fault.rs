@@ -67,7 +67,7 @@ impl Fault {
                     };
                     // The nodes may have purged some of them.
                     let count = (1..stream.last).rev().step_by(2).take(20).filter(delete).count();
-                    (count > 0).then_some(()).ok_or("no message was deleted".into())
+                    (count > 0).ok_or("no message was deleted".into())
                 });
             }
             Fault::Rewind => {

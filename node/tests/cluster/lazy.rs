@@ -281,9 +281,7 @@ fn a_blocked_pop_at_quorum_is_not_acknowledged_while_the_engine_lacks_it() {
     let mut blocked = Redis::connect(status["redis"].as_u64().unwrap().try_into().unwrap());
     blocked.ask("REJOIN.CONSISTENCY quorum 20000");
     blocked.send("BLPOP jobs 0");
-    eventually(|| {
-        client.ask("INFO clients").contains("blocked_clients:1").then_some(()).ok_or("no wait".into())
-    });
+    eventually(|| client.ask("INFO clients").contains("blocked_clients:1").ok_or("no wait".into()));
     publish(&node);
     engine.refuse_messages();
     assert_eq!(client.ask("RPUSH jobs a"), ":1");
@@ -299,7 +297,7 @@ fn a_store_moves_to_the_engine_without_its_retired_node() {
     drop(two);
     eventually(|| {
         let retired = rejoin(&["retire", &url(b), &url(a), "--yes"]);
-        retired.status.success().then_some(()).ok_or(format!("{retired:?}"))
+        retired.status.success().ok_or(format!("{retired:?}"))
     });
     Node::start(&engine.data, b, &[a]).expect_that("/health/ready", |answer| answer.contains("retired"));
     drop(one);

@@ -114,7 +114,7 @@ impl Load {
     pub(crate) fn advance(&self, count: usize) {
         let done = || self.shared().history.all().filter(|request| request.is_acknowledged()).count();
         let goal = done() + count;
-        eventually(|| (done() >= goal).then_some(()).ok_or("too few requests are acknowledged".into()));
+        eventually(|| (done() >= goal).ok_or("too few requests are acknowledged".into()));
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn check(hosts: &[Host], confirmed: &Confirmed) -> Result<(), String>
         }
         lists.insert(keys);
     }
-    (lists.len() <= 1).then_some(()).ok_or(format!("the nodes have different objects: {lists:?}"))
+    (lists.len() <= 1).ok_or(format!("the nodes have different objects: {lists:?}"))
 }
 
 /// Starts one node with an empty bucket, and without clients.
@@ -121,9 +121,7 @@ fn a_full_disk_leaves_no_manifest() {
         cluster.hosts[0].free_disk();
         assert_eq!(ask("GET /files", b"").elements("Key"), ["old"]);
         assert_eq!(ask("GET /files/old", b"").body, b"former");
-        eventually(|| {
-            (ask("PUT /files/new", &large).status == 200).then_some(()).ok_or("refused".to_owned())
-        });
+        eventually(|| (ask("PUT /files/new", &large).status == 200).ok_or("refused".to_owned()));
         assert!(ask("GET /files/new", b"").body == large);
     });
 }

@@ -70,7 +70,7 @@ fn regions_use_the_engine_while_their_link_is_cut() {
         let state = |node| {
             Ok::<_, String>(Client::new(node).get("/v1/status")?["state"].as_str().unwrap().to_owned())
         };
-        eventually(|| (state(EAST)? == state(WEST)?).then_some(()).ok_or("the regions differ".into()));
+        eventually(|| (state(EAST)? == state(WEST)?).ok_or("the regions differ".into()));
         cluster.resume();
     });
 }
@@ -96,7 +96,7 @@ fn a_token_is_refused_until_its_write_has_arrived() {
         for reader in [WEST, LAZY] {
             eventually(|| {
                 let error = written.read(reader).unwrap_err();
-                error.contains("behind").then_some(()).ok_or(error)
+                error.contains("behind").ok_or(error)
             });
         }
         alone.mend(cluster);

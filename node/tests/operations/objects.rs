@@ -275,6 +275,11 @@ fn aws_chunked(len: &str) -> [(&str, &str); 3] {
     ]
 }
 
+/// Returns the head of a chunk that the node must buffer until it can check the signature.
+fn signed_chunk(len: usize) -> Vec<u8> {
+    format!("{len:x};chunk-signature={}\r\n", "0".repeat(64)).into_bytes()
+}
+
 #[test]
 fn uploads_with_small_aws_chunks_do_not_wait_for_each_other() {
     let place = Data::new("objects-chunked");
@@ -355,7 +360,8 @@ fn a_large_xml_waits_only_for_other_large_ones() {
     };
     let xml = format!("<Delete>{}<Object><Key>a</Key></Object></Delete>", " ".repeat(2 * MIB));
     let delete = || host.ok("POST /shop?delete=", xml.as_bytes()).elements("Key");
-    let uploads = take_all(host.s3().sign("PUT /shop/a", &aws_chunked("99000000"), 100 * MIB), b"f00000\r\n");
+    let uploads =
+        take_all(host.s3().sign("PUT /shop/a", &aws_chunked("99000000"), 100 * MIB), &signed_chunk(15 * MIB));
     assert_eq!(delete(), ["a"]);
     drop(uploads);
     let completions = take_all(host.s3().sign("POST /shop/a?uploadId=1", &[], 16 * MIB), b"");
@@ -373,7 +379,7 @@ fn a_chunk_beyond_the_declared_length_is_not_buffered() {
     let place = Data::new("objects-long-chunk");
     let host = alone(&place);
     let head = host.s3().sign("PUT /shop/a", &aws_chunked("1"), 2 * MIB);
-    let answer = host.s3().send(&head, &[&b"100000\r\n"[..], &vec![0; 65_600]].concat()).unwrap();
+    let answer = host.s3().send(&head, &[signed_chunk(MIB), vec![0; 65_600]].concat()).unwrap();
     assert_eq!(answer.elements("Code"), ["EntityTooLarge"]);
 }
 

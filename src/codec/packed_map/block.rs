@@ -199,13 +199,13 @@ fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     whole + a[whole..].iter().zip(&b[whole..]).take_while(|(a, b)| a == b).count()
 }
 
-fn expand(mut pieces: &[u8], reference: &[u8]) -> SmallVec<[u8; 128]> {
+fn expand(mut pieces: &[u8], reference: &[u8]) -> SmallVec<u8, 128> {
     let mut row = SmallVec::new();
     while let Some((&count, rest)) = pieces.split_first() {
         let (literals, rest) = rest.split_at(count.into());
-        row.extend_from_slice(literals);
+        row.extend_from_slice_copy(literals);
         let Some((&[len, from], rest)) = rest.split_first_chunk() else { break };
-        row.extend_from_slice(&reference[from.into()..][..len.into()]);
+        row.extend_from_slice_copy(&reference[from.into()..][..len.into()]);
         pieces = rest;
     }
     row

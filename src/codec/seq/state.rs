@@ -371,7 +371,7 @@ impl Reading<'_> {
         };
         deletions.push(Deletion {
             dot: table.dot(first),
-            victims: SmallVec::from_buf([(victim, len)]),
+            victims: SmallVec::from([(victim, len)]),
             direction,
             hold,
         });
@@ -383,7 +383,7 @@ impl Reading<'_> {
         let Reading { lengths, gaps, references, starts, table, saved, singles } = self;
         let mut is_sound = starts.is_empty()
             && [lengths, gaps, references].iter_mut().all(Input::is_at_end)
-            && saved.deletions.windows(2).all(|pair| pair[0].continued_by(&pair[1]).is_none());
+            && saved.deletions.array_windows().all(|[a, b]| a.continued_by(b).is_none());
         let victims: usize = saved.deletions.iter().map(|deletion| deletion.victims.len()).sum();
         let mut chains = Vec::with_capacity(saved.chains.len() + 2 * victims);
         let mut singles = singles.into_iter().peekable();

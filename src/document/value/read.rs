@@ -255,7 +255,7 @@ fn tuples(of: Type<'_>, n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Va
 
 /// The latest description of each variant in a column.
 #[derive(Default)]
-struct Variants(SmallVec<[(u8, Arc<Types>); 2]>);
+struct Variants(SmallVec<(u8, Arc<Types>), 2>);
 
 impl Variants {
     /// Returns the column that a key continues.

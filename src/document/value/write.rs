@@ -9,7 +9,7 @@ use crate::codec::described::Types;
 use crate::codec::{BLOCK, Element, Output, text_keys};
 
 /// Collects the values of a column. That of a single event needs no heap.
-pub(super) fn collect<'a>(values: impl Iterator<Item = &'a Value>) -> SmallVec<[&'a Value; 4]> {
+pub(super) fn collect<'a>(values: impl Iterator<Item = &'a Value>) -> SmallVec<&'a Value, 4> {
     // A vector is faster to fill.
     if values.size_hint().0 > 4 { SmallVec::from_vec(values.collect()) } else { values.collect() }
 }
@@ -26,7 +26,7 @@ pub(super) fn key(value: &Value, previous: Option<&Value>, out: &mut Output<'_>)
             text_keys::write_after(text.as_bytes(), previous.as_bytes(), out);
         }
         (Value::Variant(variant), Some(Value::Variant(previous))) => {
-            Variants(SmallVec::from_elem((previous.0, codes(previous)), 1)).write(variant, out);
+            Variants(SmallVec::from([(previous.0, codes(previous))])).write(variant, out);
         }
         _ => single(value, out),
     }
@@ -151,7 +151,7 @@ pub(super) fn column(values: &[&Value], out: &mut Output<'_>) {
 
 /// The latest description of each variant in a column.
 #[derive(Default)]
-struct Variants<'a>(SmallVec<[(u8, &'a [u8]); 4]>);
+struct Variants<'a>(SmallVec<(u8, &'a [u8]), 4>);
 
 impl<'a> Variants<'a> {
     fn write(&mut self, value: &'a Variant, out: &mut Output<'_>) {

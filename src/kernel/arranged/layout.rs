@@ -290,7 +290,7 @@ impl<R: Rules> Layout<R> {
             if !spare.contains(&dot) {
                 return Some((dot, fact.clone()));
             }
-            let time = Some(fact.time()).filter(|_| clock == Some(dot));
+            let time = (clock == Some(dot)).then_some(fact.time());
             let at = fact.at().filter(|_| children.contains_key(&dot) && !dropped.contains_key(&dot));
             (time.is_some() || at.is_some())
                 .then(|| (dot, Fact::Spent { time: time.unwrap_or_default(), at }))

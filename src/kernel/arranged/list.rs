@@ -101,7 +101,7 @@ impl ListRules {
         self.touched.get_or(item.0, ());
     }
 
-    fn lives(&self, item: Place, board: &Board) -> SmallVec<[Life; 2]> {
+    fn lives(&self, item: Place, board: &Board) -> SmallVec<Life, 2> {
         let life = |dot| {
             let (_, Time { round, ticks }) =
                 birth(dot, board.placed(dot)?.0).filter(|(of, _)| *of == item)?;
@@ -418,7 +418,7 @@ impl<S: DotStore> Edit<'_, Arranged<ListRules, S>> {
         let living = lives.iter().filter(|life| !life.is_removed).map(|life| life.first.1);
         let living = living.filter(|life| !heeds_token || self.replaces(*life));
         let mut last = None;
-        for of in living.chain(remnant).collect::<SmallVec<[Dot; 1]>>() {
+        for of in living.chain(remnant).collect::<SmallVec<Dot, 1>>() {
             last = Some(self.write_fact(Fact::Remove { of, time: Time::default(), kind: Removal::Final }));
         }
         // Each update reads all lives of the item, and a forger can give it many.

@@ -129,7 +129,7 @@ impl<R: Rules, S: DotStore> Edit<'_, Arranged<R, S>> {
                 reverting.note(Some(origin.slot), Some(new));
             } else {
                 reverting.blocked += 1;
-                refused.extend(Some(done.item).filter(|_| done.act != Act::Move));
+                refused.extend((done.act != Act::Move).then_some(done.item));
             }
         }
         let (mut inserted, names) = (BTreeSet::new(), self.cx.names());
@@ -177,7 +177,7 @@ impl<R: Rules, S: DotStore> Edit<'_, Arranged<R, S>> {
             let origin = match self.layout() {
                 Some(Layout { board, rules }) => rules.way_back(&done.item, dot, origin, board)?,
                 // Settling leaves nothing of a list whose items were all removed.
-                None => Some(origin).filter(|_| !R::HAS_PARENTS)?,
+                None => (!R::HAS_PARENTS).then_some(origin)?,
             };
             (origin, if done.act == Act::Trash { Act::Rescue } else { Act::Insert })
         };

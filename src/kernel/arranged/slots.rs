@@ -97,7 +97,7 @@ struct Node {
     up: u32,
     is_leaf: bool,
     /// At least one.
-    entries: SmallVec<[Entry; 1]>,
+    entries: SmallVec<Entry, 1>,
 }
 
 #[derive(Clone, Copy)]
@@ -670,7 +670,7 @@ mod tests {
                 check(&slots, &hooks[..kept], number);
             }
             let mut slots = Slots::new(80);
-            slots.add_all(|name, _| Some(hooks[number(name) as usize].1).filter(|_| (number(name) as usize) < kept));
+            slots.add_all(|name, _| ((number(name) as usize) < kept).then_some(hooks[number(name) as usize].1));
             names[..kept].iter().for_each(|name| show(&mut slots, *name, *name));
             for (name, hook) in &hooks[kept..] {
                 slots.add(*name, *hook, &|a, b| a.cmp(&b));

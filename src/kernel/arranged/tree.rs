@@ -421,10 +421,8 @@ impl<S: DotStore> Edit<'_, Arranged<TreeRules, S>> {
         let Some(Layout { board, rules }) = self.layout() else {
             return Time { round: self.cx.after_horizon(), ticks: now.unwrap_or_default() };
         };
-        let own = node
-            .and_then(|node| rules.by(rules.node(&node, board)?))
-            .map(|by| by.time.ticks)
-            .unwrap_or_default();
+        let own =
+            node.and_then(|node| rules.by(rules.node(&node, board)?)).map_or_default(|by| by.time.ticks);
         let latest = board.latest;
         let next_tick = latest.ticks.next().map(|ticks| Time { ticks, ..latest });
         let next_round = latest.round.checked_add(1).map(|round| Time { round, ticks: Ticks::default() });

@@ -93,7 +93,7 @@ impl<C: Change> Change for BoxedChange<C> {
     }
 
     fn select(&self, wanted: &Version) -> Self {
-        self.get().map(|change| Self::new(change.select(wanted))).unwrap_or_default()
+        self.get().map_or_default(|change| Self::new(change.select(wanted)))
     }
 
     #[inline]

@@ -118,7 +118,7 @@ impl<V: Clone + Eq> Facts<V> {
                     let fact = names.tag(now).and_then(|tag| leaf.facts.get(leaf.find(names, tag).ok()?));
                     // A fact with another value was combined with others.
                     let is_here = fact.is_some_and(|(_, value)| add.is_none_or(|added| added == *value));
-                    own.extend(Some(now).filter(|_| is_own && is_here));
+                    own.extend((is_own && is_here).then_some(now));
                 }
             }
         }

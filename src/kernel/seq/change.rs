@@ -98,7 +98,7 @@ impl<V: Values> Run<V> {
             return take(self, has_all);
         }
         let parts = version.parts(self.first.replica(), first, last);
-        let parts: SmallVec<[(u64, bool); 1]> = parts.map(|(from, _, is_in)| (from, is_in)).collect();
+        let parts: SmallVec<(u64, bool), 1> = parts.map(|(from, _, is_in)| (from, is_in)).collect();
         self.split_into(&parts, &mut take);
     }
 
@@ -147,11 +147,11 @@ pub struct SeqChange<V> {
 #[derive(Clone, Default)]
 pub(super) struct Lost<V> {
     /// The first elements and the lengths of runs.
-    pub(super) runs: SmallVec<[(Tag, u64); 1]>,
+    pub(super) runs: SmallVec<(Tag, u64), 1>,
     pub(super) values: V,
     /// For an undo log: the first element of each stretch, and the one before it if that was visible
     /// and easy to find.
-    pub(super) lefts: SmallVec<[(Tag, Option<Tag>); 1]>,
+    pub(super) lefts: SmallVec<(Tag, Option<Tag>), 1>,
     /// Only in an inverse: the elements within its runs that may have another left neighbour than the
     /// event before them, in order. Words that were typed all over a text are one run.
     pub(super) cuts: Vec<(Dot, Option<Dot>)>,
@@ -177,7 +177,7 @@ impl<V: Values> SeqChange<V> {
     /// Creates the change that adds some runs, in any order.
     pub(crate) fn of_runs(mut runs: Vec<Run<V>>) -> Self {
         runs.sort_unstable_by_key(|run| run.first);
-        if runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].can_append(&pair[1])) {
+        if runs.array_windows().all(|[a, b]| a.last() < b.first && !a.can_append(b)) {
             return SeqChange::of_parts(runs, Vec::new());
         }
         let mut change = SeqChange::default();
@@ -197,7 +197,7 @@ impl<V: Values> SeqChange<V> {
 
     /// Removes and returns the elements that the transaction has deleted.
     pub(super) fn take_lost(&mut self) -> Lost<V> {
-        self.lost.take().map(|lost| *lost).unwrap_or_default()
+        self.lost.take().map_or_default(|lost| *lost)
     }
 
     fn cuts(&self) -> &[(Dot, Option<Dot>)] {
@@ -389,7 +389,7 @@ impl<V: Values> Change for SeqChange<V> {
         }
         for deletion @ Deletion { dot, victims, direction, .. } in &self.deletions {
             // A run of victims may have four billion elements, so it is named by its first one.
-            let names: SmallVec<[Dot; 1]> = victims.iter().map(|(first, _)| *first).collect();
+            let names: SmallVec<Dot, 1> = victims.iter().map(|(first, _)| *first).collect();
             let is_of_state = *direction != Direction::Together;
             visit(Step {
                 dot: *dot,
@@ -450,8 +450,8 @@ mod wire {
             // Equal changes must have one encoded form, so runs that could be one are refused.
             let is_sound = runs.iter().all(|run| fits(run.first, run.len) && elements(run));
             let is_sorted = || {
-                runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].can_append(&pair[1]))
-                    && deletions.windows(2).all(|pair| pair[0].last() < pair[1].dot)
+                runs.array_windows().all(|[a, b]| a.last() < b.first && !a.can_append(b))
+                    && deletions.array_windows().all(|[a, b]| a.last() < b.dot)
             };
             let has_victims = deletions.iter().all(|deletion| {
                 let victims = &deletion.victims;

@@ -674,7 +674,7 @@ impl<V: Values> Content<V> {
             }
         }
         for run in self.waiting.iter() {
-            run.clone().split_by(version, |run, is_in| runs.extend(Some(run).filter(|_| is_in == has)));
+            run.clone().split_by(version, |run, is_in| runs.extend((is_in == has).then_some(run)));
         }
         runs
     }

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use crate::causality::{Dot, Version};
 
 /// The first dots of runs of elements, and their lengths: sorted, and apart from each other.
-pub(crate) type Victims = SmallVec<[(Dot, u64); 1]>;
+pub(crate) type Victims = SmallVec<(Dot, u64), 1>;
 
 /// An event that deletes elements. In a state, also consecutive events that delete one each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl Deletion {
         let skipped = if self.direction == Direction::Backwards { all - at - len } else { at };
         Deletion {
             dot: self.dot.plus(at),
-            victims: SmallVec::from_buf([(first.plus(skipped), len)]),
+            victims: SmallVec::from([(first.plus(skipped), len)]),
             direction: if len == 1 { Direction::Together } else { self.direction },
             hold: None,
         }

@@ -32,7 +32,7 @@ pub(super) struct Removed {
 }
 
 /// A removed note fits without an allocation.
-type Bytes = SmallVec<[u8; 16]>;
+type Bytes = SmallVec<u8, 16>;
 
 /// The bits of the last event and of the last element.
 #[derive(Clone, Copy, Default)]
@@ -90,7 +90,7 @@ impl Removed {
             if let Some(tag) = tag {
                 put(&mut self.bytes, step(&mut self.last.element, tag));
             } else {
-                self.bytes.extend_from_slice(&first.replica().as_u128().to_le_bytes());
+                self.bytes.extend_from_slice_copy(&first.replica().as_u128().to_le_bytes());
                 put(&mut self.bytes, first.counter());
             }
         }

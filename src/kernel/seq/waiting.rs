@@ -15,7 +15,7 @@ pub(super) struct Waiting<V> {
     /// By their first elements. They do not overlap.
     runs: BTreeMap<Dot, Run<V>>,
     /// The first elements of the runs that wait for each parent.
-    by_parent: BTreeMap<Dot, SmallVec<[Dot; 1]>>,
+    by_parent: BTreeMap<Dot, SmallVec<Dot, 1>>,
 }
 
 impl<V: Values> Waiting<V> {

@@ -94,10 +94,10 @@ impl Directory {
         let (mut lock, mut known) = (self.lock.try_clone()?, Vec::new());
         lock.read_to_end(&mut known)?;
         let about = lock.metadata()?;
-        #[cfg(unix)]
-        let place = std::os::unix::fs::MetadataExt::ino(&about);
-        #[cfg(not(unix))]
-        let place = 0;
+        let place = cfg_select! {
+            unix => std::os::unix::fs::MetadataExt::ino(&about),
+            _ => 0,
+        };
         // Some file systems do not record the time.
         let created = about.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let own = format!("{place} {}", created.unwrap_or_default().as_nanos());

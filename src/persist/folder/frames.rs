@@ -117,10 +117,10 @@ pub(super) fn intact(frames: &[Range<usize>]) -> u64 {
 }
 
 /// Encodes a number: seven bits to a byte, the lowest first.
-pub(super) fn number(number: u64) -> SmallVec<[u8; 10]> {
+pub(super) fn number(number: u64) -> SmallVec<u8, 10> {
     let mut out = Output::default();
     out.number(number);
-    SmallVec::from_slice(&out.finish())
+    SmallVec::from(&out.finish()[..])
 }
 
 /// Returns the number at the beginning of a range, and the rest of the range.

@@ -85,7 +85,7 @@ impl Past {
 /// not needed.
 pub(super) fn former(name: &str) -> Option<(&str, u64)> {
     let (file, time) = name.rsplit_once('.')?;
-    Some((file, time.parse().ok()?)).filter(|_| file.ends_with(LOG) || file.ends_with(SNAPSHOT))
+    (file.ends_with(LOG) || file.ends_with(SNAPSHOT)).then_some((file, time.parse().ok()?))
 }
 
 /// Returns the number of the log that a file is, or that was written to when a snapshot was taken.

@@ -23,9 +23,7 @@ impl<T: Replicated> Link<T> {
     pub fn resume(&mut self, replica: &mut Replica<T>, now: u64) -> Result<bool, LinkError> {
         replica.need_log();
         let mut grew = false;
-        while self.deferred.front().is_some_and(|message| !must_wait(replica, message))
-            && let Some(message) = self.deferred.pop_front()
-        {
+        while let Some(message) = self.deferred.pop_front_if(|message| !must_wait(replica, message)) {
             self.idle_until = 0;
             grew |= self.handle_message(replica, now, message).inspect_err(|_| self.fail(now))?;
         }

@@ -75,7 +75,7 @@ impl Common {
     /// Returns the number of bytes that a number takes.
     pub(in crate::sync) fn width(&self) -> usize {
         // Numbers of common events are small, so a cell takes few bytes for them.
-        let bits = u64::BITS - self.total.saturating_sub(1).leading_zeros();
+        let bits = self.total.saturating_sub(1).bit_width();
         bits.div_ceil(8).max(1) as usize
     }
 

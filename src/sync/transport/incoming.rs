@@ -12,7 +12,7 @@ use crate::codec::{DecodeError, DecodeErrorKind};
 use crate::sync::Config;
 
 /// Complete messages. A message of one fragment is not copied.
-pub(in crate::sync) type Messages<'a> = SmallVec<[Cow<'a, [u8]>; 1]>;
+pub(in crate::sync) type Messages<'a> = SmallVec<Cow<'a, [u8]>, 1>;
 
 #[derive(Debug)]
 pub(super) struct Incoming {

@@ -188,8 +188,8 @@ impl Window {
         if later != 0 {
             self.arrive_later(acknowledged, later, now, &mut outcome);
         }
-        while self.flights.front().is_some_and(|flight| flight.has_arrived) {
-            let len = self.flights.pop_front().map_or(0, |flight| flight.bytes.len());
+        while let Some(flight) = self.flights.pop_front_if(|flight| flight.has_arrived) {
+            let len = flight.bytes.len();
             self.first += 1;
             self.bytes -= len;
             self.arrived = self.arrived.saturating_add(len);

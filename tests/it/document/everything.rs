@@ -96,7 +96,7 @@ fn sample(n: u8) -> Sample {
             [n, 200].into(),
             [None, Some(Id(5)), Some(Id(9))].into(),
         ),
-        map: (0..n % 12).map(|n| (paint(n), Some(Id(n.into())).filter(|_| n > 3))).collect(),
+        map: (0..n % 12).map(|n| (paint(n), (n > 3).then_some(Id(n.into())))).collect(),
         bytes: (vec![n, 255], [n; 3], [], Uuid::from_u128(n.into()), 'é'),
         columns: (
             vec![(); 3],

@@ -221,8 +221,8 @@ fn a_hole_in_the_version_is_not_a_deletion() {
             heard.push(*name);
 
             let mut expected = String::new();
-            expected.extend(Some('x').filter(|_| heard.contains('x') && !heard.contains('-')));
-            expected.extend(Some('y').filter(|_| heard.contains('y')));
+            expected.extend((heard.contains('x') && !heard.contains('-')).then_some('x'));
+            expected.extend(heard.contains('y').then_some('y'));
             assert_eq!(members(&b), expected, "after {heard}");
             assert_eq!(b.version().dot_count(), heard.len() as u128);
         }

@@ -164,7 +164,7 @@ mod with_serde {
             json!([{ "events": [[id(1), [[4, 4]]]], "horizon": [[id(1), [[1, 2]]]] }])
         );
         assert_eq!(from_value::<Delta<Counter>>(sent).unwrap(), delta);
-        let bytes = postcard::to_stdvec(&(&state, &delta)).unwrap();
+        let bytes = postcard::to_vec(&(&state, &delta)).unwrap();
         assert_eq!(
             postcard::from_bytes::<(Causal<Counter>, Delta<Counter>)>(&bytes).unwrap(),
             (state, delta)

@@ -1,6 +1,5 @@
 //! The connections of HTTP clients: their number, their timeouts, and TLS.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, LazyLock};
@@ -111,7 +110,7 @@ pub(crate) async fn serve(
     let spare = MAX_SPARE_CONNECTIONS.min(file_limit() / 16) as usize;
     let [room, spare] = [max, spare.min(max)].map(|places| Arc::new(Semaphore::new(places)));
     let mut strangers = Strangers::new();
-    for count in 1_usize.. {
+    for count in 1..=usize::MAX {
         if count.is_multiple_of(strangers::MAX_BURST) {
             tokio::task::yield_now().await;
             // The earlier handshakes are ahead in the queue of their thread.
@@ -171,9 +170,8 @@ async fn answer(
     visitor: &Visitor,
 ) {
     let about = Connection { visitor: visitor.clone(), permit: ConnectionPermit::default(), is_spare };
-    let service = service_fn(|request: hyper::Request<_>| {
-        routes(request.map(Body::new), &about).map(Ok::<_, Infallible>)
-    });
+    let service =
+        service_fn(|request: hyper::Request<_>| routes(request.map(Body::new), &about).map(Ok::<_, !>));
     let mut builder = Builder::new();
     builder
         .timer(TokioTimer::new())

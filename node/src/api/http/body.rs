@@ -1,6 +1,5 @@
 //! The content of requests, and of large answers: types, sizes and timeouts.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
@@ -108,7 +107,7 @@ fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
     });
     // The stream owns the lease, and is dropped when the answer is sent or the client has left.
     let chunks = stream::unfold((chunks, lease), async |(mut rest, lease)| {
-        Some((Ok::<_, Infallible>(rest.next()?), (rest, lease)))
+        Some((Ok::<_, !>(rest.next()?), (rest, lease)))
     });
     (length, Body::from_stream(chunks))
 }

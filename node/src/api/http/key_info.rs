@@ -56,7 +56,7 @@ impl KeyInfo {
                 shown(text, max_bytes).map(|bytes| json_of_text(&bytes, view.is_json())),
                 len.filter(|len| *len <= max_bytes).unwrap_or(0),
             ),
-            None => view.map(|view| shown_collection(view, max_bytes)).unwrap_or_default(),
+            None => view.map_or_default(|view| shown_collection(view, max_bytes)),
         };
         let expires_at = view.map(|view| view.expires_at()).filter(|expires_at| *expires_at != NEVER);
         KeyInfo {
@@ -102,7 +102,7 @@ impl Sibling {
         let one = |(time, id, text): (Ticks, rejoin::ReplicaId, &StringValue)| {
             let value =
                 shown(view.sibling(text), max_bytes).map(|bytes| json_of_text(&bytes, text.is_json()));
-            Sibling { value: value.map(raw).unwrap_or_default(), at: time.millis(), by: Some(id.to_string()) }
+            Sibling { value: value.map_or_default(raw), at: time.millis(), by: Some(id.to_string()) }
         };
         let mut all: Vec<Sibling> = writes.into_iter().map(one).collect();
         // Clients read the first text with its changed pages.

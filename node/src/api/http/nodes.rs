@@ -6,7 +6,6 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::convert::Infallible;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -223,7 +222,7 @@ pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers
 }
 
 impl Viewer {
-    async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
+    async fn next(mut self) -> Option<(Result<Event, !>, Self)> {
         loop {
             let seen = serde_json::to_string(&self.look().await).unwrap_or_default();
             // Most rounds find no change, and the page needs nothing then.

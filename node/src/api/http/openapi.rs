@@ -117,7 +117,7 @@ fn document() -> utoipa::openapi::OpenApi {
     for (path, mut item) in std::mem::take(&mut document.paths.paths) {
         // The router marks a name that may contain slashes with a star.
         let path = path.replace("{*", "{");
-        let names = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+        let names = path.split('/').filter_map(|part| part.strip_circumfix('{', '}'));
         item.parameters = Some(names.map(|name| RefOr::T(text(name, ParameterIn::Path).build())).collect());
         for operation in
             [&mut item.get, &mut item.put, &mut item.post, &mut item.delete].into_iter().flatten()

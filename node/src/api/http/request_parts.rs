@@ -108,7 +108,7 @@ impl RequestParts {
 
     /// Returns the parameters as they were sent, with the question mark.
     pub(super) fn query(&self) -> String {
-        self.query.as_ref().map(|query| format!("?{query}")).unwrap_or_default()
+        self.query.as_ref().map_or_default(|query| format!("?{query}"))
     }
 }
 
@@ -126,7 +126,7 @@ fn token_of(headers: &HeaderMap) -> Result<Option<Version>, ApiError> {
 
 /// Reads the token in an `ETag`.
 pub(super) fn read_tag(tag: &[u8]) -> Result<Version, ApiError> {
-    let digits = tag.strip_prefix(b"\"").and_then(|tag| tag.strip_suffix(b"\"")).unwrap_or_default();
+    let digits = tag.strip_circumfix(b"\"", b"\"").unwrap_or_default();
     let token = unhex(digits).and_then(|bytes| Version::decode(&bytes).ok());
     token.ok_or_else(|| {
         ApiError::bad(

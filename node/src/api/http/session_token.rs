@@ -208,7 +208,7 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
 
 /// Adds the token to the headers of an answer.
 impl IntoResponseParts for SessionToken {
-    type Error = std::convert::Infallible;
+    type Error = !;
 
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Self::Error> {
         parts.headers_mut().extend([self.header()]);

@@ -135,7 +135,7 @@ async fn batch(node: Node, request: HttpRequest) -> Answer {
     let part = |Item { method, path, body, expires, if_match }| Part {
         must_be_new: must_be_new && method != "GET",
         method,
-        uri: path + &expires.map(|seconds| format!("?expires={seconds}")).unwrap_or_default(),
+        uri: path + &expires.map_or_default(|seconds| format!("?expires={seconds}")),
         body: body.map(|json| (json.get().as_bytes().into(), true)),
         if_match: if_match.map(|tag| tag.as_bytes().into()),
     };

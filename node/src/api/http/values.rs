@@ -133,14 +133,16 @@ pub(super) fn fitting_value<'a>(
 pub(super) fn array(items: impl Iterator<Item = Option<impl Serialize>>) -> Option<String> {
     let mut is_complete = true;
     let items = items.inspect(|item| is_complete &= item.is_some()).map_while(identity);
-    Some(written(|json| json.collect_seq(items))).filter(|_| is_complete)
+    let json = written(|json| json.collect_seq(items));
+    is_complete.then_some(json)
 }
 
 /// Does the same for the members of an object.
 fn object(members: impl Iterator<Item = Option<(impl Serialize, impl Serialize)>>) -> Option<String> {
     let mut is_complete = true;
     let members = members.inspect(|member| is_complete &= member.is_some()).map_while(identity);
-    Some(written(|json| json.collect_map(members))).filter(|_| is_complete)
+    let json = written(|json| json.collect_map(members));
+    is_complete.then_some(json)
 }
 
 /// Returns the JSON of an answer.

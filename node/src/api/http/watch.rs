@@ -1,7 +1,6 @@
 //! The changes of keys, as server-sent events.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -71,7 +70,7 @@ pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers
 
 /// Returns an answer that continues until the client leaves, or the node stops.
 pub(super) fn events(
-    events: impl futures_util::Stream<Item = Result<Event, Infallible>> + Send + 'static,
+    events: impl futures_util::Stream<Item = Result<Event, !>> + Send + 'static,
 ) -> Response {
     // This header tells nginx not to collect events before it sends them.
     let answer = (
@@ -88,7 +87,7 @@ fn leased(event: Bytes) -> Bytes {
 }
 
 impl Watcher {
-    async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
+    async fn next(mut self) -> Option<(Result<Event, !>, Self)> {
         let mut closed = None;
         while self.events.is_empty() {
             self.lease = Lease::default();

@@ -225,7 +225,7 @@ fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> 
         (None, Value::String(text)) => Ok(Either::Right(text.as_bytes())),
         _ => Err(Refusal::of("ERR Lua redis lib command arguments must be strings or integers")),
     };
-    let mut words = SmallVec::<[_; 8]>::new();
+    let mut words = SmallVec::<_, 8>::new();
     for value in args {
         words.push(word(value)?);
     }

@@ -89,7 +89,7 @@ impl MultiShard {
     /// Takes the answer to the present part, and proceeds to the next one. Returns the number of
     /// bytes that it has used: published messages may follow the answer.
     pub(super) fn take(&mut self, bytes: &[u8]) -> usize {
-        let positions = self.parts.pop().map(|(_, positions)| positions).unwrap_or_default();
+        let positions = self.parts.pop().map_or_default(|(_, positions)| positions);
         _ = self.lease.add(bytes.len());
         let mut rest = bytes;
         let (number, first) = item(&mut rest);

@@ -64,7 +64,7 @@ pub(super) enum ProtocolError {
 }
 
 /// The parts of a request.
-pub(super) type Parts<'a> = SmallVec<[&'a [u8]; 8]>;
+pub(super) type Parts<'a> = SmallVec<&'a [u8], 8>;
 
 impl Reader {
     /// Appends input. The buffer for a long part grows in few steps to the announced length, with room for `ahead`

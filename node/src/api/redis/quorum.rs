@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::client::{Session, Silence, Step};
 use super::commands::{Args, Command, find};
@@ -37,7 +37,7 @@ impl Session {
     /// Begins the write quorum for the answers that wait, unless the last request is still running.
     pub(super) fn confirm_pipeline(&mut self, db: &mut Db) {
         if !self.unconfirmed.is_empty() && self.step.is_none() {
-            db.confirm(self.ticket(), &mut self.request(smallvec![0]));
+            db.confirm(self.ticket(), &mut self.request(SmallVec::from([0])));
             self.step = Some(Step::Confirm);
         }
     }

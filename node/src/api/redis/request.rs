@@ -1,7 +1,7 @@
 //! Takes the requests of a connection through the [pipeline](crate::db::request), and keeps those that
 //! wait.
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::Connections;
 use super::client::{Clients, Pending, Session, Step};
@@ -76,7 +76,7 @@ impl Operation for Execution<'_> {
     }
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
-        self.session.prepared = ShardList::from_slice(shards);
+        self.session.prepared = ShardList::from(shards);
         // Only the writes of this request need a confirmation.
         let (before, earlier) = (self.reply.bytes.len(), std::mem::take(&mut self.session.has_written));
         let shares_quorums = self.session.shares_quorums(db, self.args);
@@ -218,7 +218,7 @@ impl Execution<'_> {
         let Some((shard, args)) = self.session.multi_shard.as_ref().and_then(|all| all.part()) else {
             return false;
         };
-        let mut request = self.session.request(smallvec![shard]);
+        let mut request = self.session.request(SmallVec::from([shard]));
         request.is_admitted = is_admitted;
         self.session.postpone(db, request, args);
         true
@@ -297,7 +297,7 @@ impl Connections {
                 (Some(Step::Unblocked), Wake::Quorum(_)) => reply.error(commands::UNBLOCKED),
                 (Some(Step::Flush), Wake::Removed) => {
                     reply.ok();
-                    session.confirm(db, smallvec![0], reply, before);
+                    session.confirm(db, SmallVec::from([0]), reply, before);
                 }
                 (step, _) => session.step = step,
             }

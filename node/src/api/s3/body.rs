@@ -11,11 +11,12 @@ use futures_util::StreamExt;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum, Md5};
 use s3s::dto::{CopySource, StreamingBlob};
+use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::{S3ErrorCode, S3Request, S3Result, s3_error};
 
 use super::checksum::{self, ALGORITHMS};
 use super::headers::{check_conditions, length, text};
-use super::limits::Intake;
+use super::limits::{Intake, too_large};
 use super::service::{Service, decode};
 use crate::hex::hex;
 use crate::keyspace::objects::ObjectVersion;
@@ -121,17 +122,23 @@ impl Service {
 
         let mut sink = Sink::new(self, len, sent.or(algorithm).or(named));
         let mut body = body.unwrap_or_else(|| s3s::Body::empty().into());
+        let too_long = || s3_error!(InvalidRequest, "the body is longer than its length");
+        let too_short = || s3_error!(IncompleteBody, "the body is shorter than its length");
         while let Some(bytes) = body.next().await {
-            let bytes =
-                bytes.map_err(|error| s3_error!(InvalidRequest, "the body cannot be read: {error}"))?;
+            let bytes = bytes.map_err(|error| match error.downcast_ref() {
+                Some(AwsChunkedStreamError::LengthMismatch) => too_long(),
+                Some(AwsChunkedStreamError::Incomplete) => too_short(),
+                Some(AwsChunkedStreamError::ChunkDataTooLarge(..)) => too_large(),
+                _ => s3_error!(InvalidRequest, "the body cannot be read: {error}"),
+            })?;
             request.extensions.get::<Arc<Intake>>().into_iter().for_each(|intake| intake.drain());
             if sink.size + bytes.len() as u64 > len {
-                return Err(s3_error!(InvalidRequest, "the body is longer than its length"));
+                return Err(too_long());
             }
             sink.write(&bytes).await?;
         }
         if sink.size < len {
-            return Err(s3_error!(IncompleteBody, "the body is shorter than its length"));
+            return Err(too_short());
         }
         let (manifest, hold) = sink.finish(max_inline).await?;
 

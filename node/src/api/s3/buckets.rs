@@ -42,7 +42,7 @@ pub(super) async fn create(
         Ok(())
     };
     service.run(Effect::Add(MAX_LOCATION_BYTES), create).await?;
-    Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{bucket}")) }))
+    Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{bucket}")), bucket_arn: None }))
 }
 
 pub(super) async fn head(service: &Service, request: S3Request<HeadBucketInput>) -> Answer<HeadBucketOutput> {

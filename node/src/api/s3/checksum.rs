@@ -63,6 +63,7 @@ pub(super) fn hasher(algorithm: Option<&str>) -> ChecksumHasher {
         crc64nvme: is("crc64nvme").then(Crc64Nvme::default),
         sha1: is("sha1").then(Sha1::default),
         sha256: is("sha256").then(Sha256::default),
+        ..ChecksumHasher::default()
     }
 }
 

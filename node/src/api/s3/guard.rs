@@ -1,7 +1,7 @@
 //! The checks of a request before `s3s` reads it, and after `s3s` has checked its signature.
 //!
-//! `s3s` 0.14 accepts `x-amz-*` headers that are not signed, and signatures of version 2 at any age. It takes a
-//! request for an operation that it does not know for a plain `PUT` or `DELETE`, and buffers forms of any size.
+//! `s3s` takes a request for an operation that it does not know for a plain `PUT` or `DELETE`. It reads a form before
+//! it checks a signature, and does not require a signed `host`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,8 +23,6 @@ use super::limits::{Budget, Guests, Intake, USUAL_BUFFERED_BYTES};
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::{ConnectionPermit, Visitor};
 
-/// The longest life of a presigned URL, as with Amazon.
-const MAX_EXPIRES_SECONDS: u64 = 7 * 24 * 3_600;
 /// The memory for the names of a page while it is being listed.
 const LIST_BYTES: usize = 2 << 20;
 /// The memory for copies, and that for completions: 64 of each. They may outlive their connections, so the limit on
@@ -101,7 +99,7 @@ fn is_common(name: &str) -> bool {
 
 /// Returns the query parameters of a request, decoded as `s3s` does it.
 pub(super) fn parameters(uri: &Uri) -> Vec<(String, String)> {
-    Query::try_from_uri(uri).map(|Query(all)| all).unwrap_or_default()
+    Query::try_from_uri(uri).map_or_default(|Query(all)| all)
 }
 
 /// Refuses a request, or prepares it for `s3s`.
@@ -110,7 +108,9 @@ pub(super) fn admit(head: &mut Parts) -> S3Result {
     check_browser(&head.method, &head.headers)?;
     check_signed(&head.headers, &parameters)?;
     join_metadata(&mut head.headers);
-    move_to_headers(&parameters, &mut head.headers)?;
+    let withheld = move_to_headers(&parameters, &mut head.headers)?;
+    check_supported(&head.method, &withheld.0)?;
+    head.extensions.insert(withheld);
     if head.uri.path().contains("%00") {
         return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
     }
@@ -148,13 +148,9 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
     };
     let signed = signed.ok_or_else(|| s3_error!(AccessDenied, "the request has no signature"))?;
     let (listed, signed) = (signed.split(';').count(), signed.split(';').collect::<BTreeSet<_>>());
-    // Before it compares the signature, `s3s` copies a header for each time that it is listed, and reads the body
-    // of a request for STS.
-    if signed.len() < listed || header.is_some_and(|header| header.contains("/sts/")) {
-        return Err(s3_error!(AccessDenied, "the signature lists a header twice, or is not one for S3"));
-    }
-    if parameter("X-Amz-Expires").and_then(|seconds| seconds.parse().ok()) > Some(MAX_EXPIRES_SECONDS) {
-        return Err(s3_error!(InvalidArgument, "a presigned URL is valid for at most 7 days"));
+    // Before it compares the signature, `s3s` copies a header for each time that it is listed.
+    if signed.len() < listed {
+        return Err(s3_error!(AccessDenied, "the signature lists a header twice"));
     }
     // `s3s` would ignore both, and so read a body of another length than the one that is leased.
     if headers.get_all("x-amz-content-sha256").iter().count() > 1 {
@@ -163,10 +159,9 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
     // The hash of the body can only make a request fail.
     let must_be_signed =
         |name: &str| name == "host" || name.starts_with("x-amz-") && name != "x-amz-content-sha256";
-    for (name, value) in headers.iter().filter(|(name, _)| must_be_signed(name.as_str())) {
-        // `s3s` leaves a value that is not UTF-8 out of the signature.
-        if !signed.contains(name.as_str()) || str::from_utf8(value.as_bytes()).is_err() {
-            return Err(s3_error!(AccessDenied, "the header {name} is not signed, or is not UTF-8"));
+    for name in headers.keys().filter(|name| must_be_signed(name.as_str())) {
+        if !signed.contains(name.as_str()) {
+            return Err(s3_error!(AccessDenied, "the header {name} is not signed"));
         }
     }
     Ok(())
@@ -175,7 +170,7 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
 /// Turns each `+` in a path into a space, as Amazon does. Clients such as `aws4fetch` sign it as one.
 fn decode_pluses(uri: &mut Uri) -> S3Result {
     if uri.path().contains('+') {
-        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = uri.query().map_or_default(|query| format!("?{query}"));
         let decoded = uri.path().replace('+', "%20") + &query;
         *uri = decoded.parse().map_err(|_| s3_error!(InvalidURI, "the path is too long"))?;
     }
@@ -193,9 +188,20 @@ fn join_metadata(headers: &mut HeaderMap) {
     }
 }
 
+/// Returns the `x-amz-*` headers that `s3s` must accept without finding them in the signature, since they may come from
+/// the parameters of a presigned URL. [`check_signed`] has refused those that the client sent unsigned.
+pub(super) fn movable_headers() -> impl Iterator<Item = String> {
+    HEADERS.split(' ').chain(DEFAULTS.map(|(name, _)| name)).map(|name| format!("x-amz-{name}"))
+}
+
+/// The other `x-amz-*` headers from such parameters, such as metadata. Only the operation gets them.
+#[derive(Clone, Default)]
+pub(super) struct Withheld(pub(super) HeaderMap);
+
 /// Turns parameters of a presigned URL into the headers that they stand for. The signature covers
 /// all parameters, and only the headers that it lists, so it stays valid.
-fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> S3Result {
+fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> S3Result<Withheld> {
+    let mut withheld = Withheld::default();
     for (name, value) in parameters {
         let name = name.to_ascii_lowercase();
         let is_header =
@@ -203,6 +209,8 @@ fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> 
         // The SDK for JavaScript signs the checksum of an empty body when it has not seen the real one.
         let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
         if is_header && !is_placeholder {
+            let is_known = lists(MOVED, &name) || movable_headers().any(|known| known == name);
+            let headers = if is_known { &mut *headers } else { &mut withheld.0 };
             let invalid = || s3_error!(InvalidArgument, "a parameter is not a valid header");
             let (name, value) = HeaderName::try_from(name)
                 .ok()
@@ -211,7 +219,7 @@ fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> 
             headers.try_insert(name, value).map_err(|_| invalid())?;
         }
     }
-    Ok(())
+    Ok(withheld)
 }
 
 fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
@@ -226,10 +234,6 @@ fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
             || DEFAULTS.iter().any(is_default))
         {
             return Err(s3_error!(NotImplemented, "this store does not implement {name} with this value"));
-        }
-        // `s3s` panics when it decodes this as a word of RFC 2047.
-        if String::from_utf8_lossy(value.as_bytes()).split_whitespace().any(|word| word == "=?=") {
-            return Err(s3_error!(InvalidArgument, "{name} has a malformed encoded word"));
         }
     }
     if !method.is_safe()

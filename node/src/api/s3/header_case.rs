@@ -2,7 +2,6 @@
 //! htslib aborts its upload, and still reports success.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::future::ready;
 use std::sync::LazyLock;
 
@@ -24,7 +23,7 @@ static SPELLING: LazyLock<Extensions> = LazyLock::new(|| {
     let parsed = Cell::new(Extensions::new());
     let service = service_fn(|request: Request<_>| {
         parsed.set(request.into_parts().0.extensions);
-        ready(Ok::<Response, Infallible>(Response::default()))
+        ready(Ok::<Response, !>(Response::default()))
     });
     let stream = TokioIo::new(join(request.as_bytes(), sink()));
     let mut server = Builder::new();

@@ -1,5 +1,5 @@
-//! The bounds on the bodies of requests. `s3s` buffers an XML body, and each chunk of an `aws-chunked` one, whatever
-//! its size.
+//! The bounds on the bodies of requests. `s3s` buffers an XML body, and each signed chunk of an
+//! `aws-chunked` one.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -21,7 +21,7 @@ use super::headers::{is_aws_chunked, length, text};
 use crate::hex::hex;
 use crate::peers::strangers::ConnectionPermit;
 
-/// The largest XML body, and the largest chunk of an `aws-chunked` one.
+/// The largest XML body, and the largest signed chunk of an `aws-chunked` one.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
 /// The XML body or chunk that the first lease of a request covers. boto3 sends chunks of this size, and most others less.
 pub(super) const USUAL_BUFFERED_BYTES: usize = 1 << 20;
@@ -206,10 +206,7 @@ impl Frames {
         let cost = bytes.len() + 64;
         let buffered = self.intake.buffered.fetch_add(cost, Relaxed) + cost;
         if buffered > self.max_buffered {
-            return Err(s3_error!(
-                EntityTooLarge,
-                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB, and the length of its request"
-            ));
+            return Err(too_large());
         }
         self.progress += bytes.len();
         if self.progress >= MIN_PROGRESS_BYTES {
@@ -217,6 +214,13 @@ impl Frames {
         }
         Ok(Some(if bytes.len() < MIN_SHARED_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }))
     }
+}
+
+pub(super) fn too_large() -> S3Error {
+    s3_error!(
+        EntityTooLarge,
+        "an XML body, and a signed chunk of an aws-chunked one, has at most 16 MiB, and the length of its request"
+    )
 }
 
 fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
@@ -229,8 +233,12 @@ fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
         return Err(s3_error!(NotImplemented, "this store does not implement tags"));
     }
     // `s3s` would report an internal error.
-    let sent = text(headers, "x-amz-content-sha256").filter(|sent| sent.len() == 64);
-    if sent.is_some_and(|sent| !sent.eq_ignore_ascii_case(&hex(&Sha256::checksum(xml)))) {
+    let is_wrong = |sent: &str| match sent.len() {
+        44 => sent != STANDARD.encode(Sha256::checksum(xml)),
+        64 => !sent.eq_ignore_ascii_case(&hex(&Sha256::checksum(xml))),
+        _ => false,
+    };
+    if text(headers, "x-amz-content-sha256").is_some_and(is_wrong) {
         return Err(s3_error!(BadDigest, "the body does not match its x-amz-content-sha256"));
     }
     // With an upload, `x-amz-checksum-*` is that of the object.

@@ -11,6 +11,7 @@ use s3s::dto::{
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 use super::service::{Answer, Effect, Service, decode, initiator, owner, real_version, timestamp};
+use super::xml_text;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::listing::{Listed, Query};
 use crate::keyspace::objects::{ObjectVersion, Path};
@@ -92,7 +93,7 @@ impl Listing {
     }
 
     fn encode(&self, name: &str) -> String {
-        if self.is_encoded { utf8_percent_encode(name, ESCAPED).to_string() } else { name.into() }
+        if self.is_encoded { utf8_percent_encode(name, ESCAPED).to_string() } else { xml_text(name) }
     }
 
     fn encoded(&self, name: Option<&String>) -> Option<String> {
@@ -288,7 +289,7 @@ pub(super) async fn uploads(
     let list = Listing::new(prefix, delimiter, max_uploads, encoding_type.as_ref())?;
     // Without an id, all uploads of the key are passed over.
     let id = upload_id_marker.as_deref().filter(|id| !id.is_empty()).unwrap_or("~");
-    let query = list.query(key_marker.as_ref().map(|key| format!("{key}\0{id}")).unwrap_or_default());
+    let query = list.query(key_marker.as_ref().map_or_default(|key| format!("{key}\0{id}")));
     let listed = service
         .in_bucket(&bucket, Effect::Read, move |keys, bucket| Ok(keys.list_uploads(bucket, &query)))
         .await?;
@@ -310,8 +311,7 @@ pub(super) async fn uploads(
             ..MultipartUpload::default()
         }
     });
-    let (next_key_marker, next_upload_id_marker) =
-        page.next().map(|(name, _)| split(name)).unwrap_or_default();
+    let (next_key_marker, next_upload_id_marker) = page.next().map_or_default(|(name, _)| split(name));
     Ok(S3Response::new(ListMultipartUploadsOutput {
         bucket: Some(bucket),
         prefix: Some(list.encode(&list.prefix)),

@@ -20,6 +20,7 @@ use super::guard::parameters;
 use super::headers::{self, check_conditions, header_map, text};
 use super::keep_alive::{KeepAlive, OnDisconnect};
 use super::service::{Answer, Effect, Service, decode, real_version, timestamp};
+use super::xml_text;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::Path;
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, Head, MAX_INLINE_BYTES, Manifest};
@@ -229,12 +230,11 @@ pub(super) async fn delete_several(
             // MinIO's client for JavaScript sends an empty id for an object that it has listed without one.
             let version_id = version_id.filter(|id| !id.is_empty());
             remove(keys, bucket, &key, version_id.as_deref());
-            DeletedObject { key: Some(key), version_id, ..DeletedObject::default() }
+            DeletedObject { key: Some(xml_text(&key)), version_id, ..DeletedObject::default() }
         });
         Ok(each.collect::<Vec<_>>())
     };
-    let deleted =
-        Some(service.in_bucket(&bucket, Effect::Remove, delete).await?).filter(|_| quiet != Some(true));
+    let deleted = (quiet != Some(true)).then_some(service.in_bucket(&bucket, Effect::Remove, delete).await?);
     Ok(S3Response::new(DeleteObjectsOutput { deleted, ..DeleteObjectsOutput::default() }))
 }
 

@@ -17,6 +17,7 @@ use super::headers;
 use super::keep_alive::{KeepAlive, OnDisconnect};
 use super::lists::{STORAGE_CLASS, page_size};
 use super::service::{Answer, Effect, Service, decode, initiator, owner, timestamp};
+use super::xml_text;
 use crate::hex::hex;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::manifest::{Content, Head, Manifest};
@@ -61,7 +62,7 @@ pub(super) async fn create(
     service.publish(&bucket, Path::upload(&bucket, &key, &id), (&manifest, hold), |_| Ok(())).await?;
     Ok(S3Response::new(CreateMultipartUploadOutput {
         bucket: Some(bucket),
-        key: Some(key),
+        key: Some(xml_text(&key)),
         upload_id: Some(id),
         checksum_type: algorithm.map(|_| kind.to_owned().into()),
         checksum_algorithm,
@@ -214,7 +215,7 @@ pub(super) async fn complete(
             request.uri.path()
         )),
         bucket: Some(bucket),
-        key: Some(key),
+        key: Some(xml_text(&key)),
         checksum_type: head.checksum.as_ref().map(|(_, value)| checksum::kind(value).to_owned().into()),
         ..CompleteMultipartUploadOutput::default()
     };
@@ -332,7 +333,7 @@ pub(super) async fn list_parts(
     let (algorithm, kind) = decode(&found)?.head.checksum.unzip();
     Ok(S3Response::new(ListPartsOutput {
         bucket: Some(bucket),
-        key: Some(key),
+        key: Some(xml_text(&key)),
         upload_id: Some(upload_id),
         checksum_algorithm: algorithm.map(|name| name.to_uppercase().into()),
         checksum_type: kind.map(Into::into),

@@ -122,7 +122,7 @@ impl<'a, W: Workload> Play<'a, W> {
 
     /// Returns the version of a node; an empty one while it is down.
     pub(crate) fn version(&self, node: usize) -> Version {
-        self.world.replica(node).map(|replica| replica.version().clone()).unwrap_or_default()
+        self.world.replica(node).map_or_default(|replica| replica.version().clone())
     }
 
     pub(crate) fn has(&self, node: usize, token: &Version) -> bool {

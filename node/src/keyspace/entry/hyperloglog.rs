@@ -117,7 +117,7 @@ pub(super) fn raise_packed(bytes: &[u8], first: u16, registers: &[Register]) -> 
 
 /// Returns a copy of a [`list`] in which one register is raised.
 pub(super) fn raise_listed<T: for<'a> From<&'a [u8]>>(bytes: &[u8], (index, new): Register) -> T {
-    let mut all = SmallVec::<[[u8; 3]; 16]>::from_slice(bytes.as_chunks().0);
+    let mut all = SmallVec::<[u8; 3], 16>::from(bytes.as_chunks().0);
     match all.binary_search_by_key(&index, |entry| listed(*entry).0) {
         Ok(at) => all[at] = entry((index, new.max(listed(all[at]).1))),
         Err(at) => all.insert(at, entry((index, new))),
@@ -141,7 +141,7 @@ pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> 
 }
 
 pub(super) fn list<T: for<'a> From<&'a [u8]>>(registers: impl IntoIterator<Item = Register>) -> T {
-    registers.into_iter().map(entry).collect::<SmallVec<[_; 16]>>().as_flattened().into()
+    registers.into_iter().map(entry).collect::<SmallVec<_, 16>>().as_flattened().into()
 }
 
 fn entry((index, value): Register) -> [u8; 3] {

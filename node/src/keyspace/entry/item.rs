@@ -35,7 +35,7 @@ impl Written {
 impl Item {
     #[inline]
     pub(crate) fn value(&self) -> Value<'_> {
-        self.latest().map(|(_, value)| value).unwrap_or_default()
+        self.latest().map_or_default(|(_, value)| value)
     }
 
     /// Returns the bytes of all concurrent values.

@@ -16,7 +16,7 @@ pub(super) struct Addend {
 
 impl Addend {
     pub(super) fn of(added: &Added) -> Self {
-        Addend { whole: added.whole.get(), parts: added.parts.get().map(Parts::sum).unwrap_or_default() }
+        Addend { whole: added.whole.get(), parts: added.parts.get().map_or_default(Parts::sum) }
     }
 
     /// Returns the sum with a text; `None` if that is no number.

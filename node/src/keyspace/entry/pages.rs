@@ -93,7 +93,7 @@ pub(crate) fn rewritten_bytes(len: usize, patches: usize) -> usize {
 }
 
 /// Returns the texts whose pages readers see, in order. There are several if nodes have created the string concurrently.
-pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<[Base; 1]> {
+pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<Base, 1> {
     let base = |text: &(Ticks, StringValue)| (name_of(text), text.1.bytes.fingerprint());
     let mut bases = SmallVec::new();
     match winner(texts) {
@@ -129,7 +129,7 @@ fn merge<'a>(versions: &[PageVersion<'a>], followed: Option<u32>) -> Option<(Tic
 pub(crate) struct Text<'a> {
     written: Written<'a>,
     /// `None` unless there is a page for this text.
-    pages: Option<(&'a Pages, SmallVec<[Base; 1]>)>,
+    pages: Option<(&'a Pages, SmallVec<Base, 1>)>,
     len: usize,
 }
 
@@ -147,8 +147,8 @@ impl<'a> Text<'a> {
         text: &'a LwwRegister<StringValue>,
         LargeText { chunks, pages }: &'a LargeText,
     ) -> Option<Self> {
-        let bases = bases_of(Some(text).filter(|_| !pages.is_empty())?);
-        let mut last = SmallVec::<[PageVersion<'_>; 2]>::new();
+        let bases = bases_of((!pages.is_empty()).then_some(text)?);
+        let mut last = SmallVec::<PageVersion<'_>, 2>::new();
         for base in &bases {
             if let Some(((_, index), register)) = pages.range((*base, 0)..=(*base, u16::MAX)).next_back() {
                 last.extend(register.inner().values().map(|version| (*index, version)));
@@ -198,8 +198,8 @@ impl<'a> Text<'a> {
     }
 
     /// Returns all versions of some pages, in the order of their indices.
-    fn versions(&self, indices: RangeInclusive<u16>) -> SmallVec<[PageVersion<'a>; 2]> {
-        let mut all = SmallVec::<[PageVersion<'a>; 2]>::new();
+    fn versions(&self, indices: RangeInclusive<u16>) -> SmallVec<PageVersion<'a>, 2> {
+        let mut all = SmallVec::<PageVersion<'a>, 2>::new();
         let Some((pages, bases)) = &self.pages else { return all };
         for base in bases {
             for ((_, index), register) in pages.range((*base, *indices.start())..=(*base, *indices.end())) {
@@ -215,7 +215,7 @@ impl<'a> Text<'a> {
         // The choice among concurrent appends depends on the next page, and so on.
         let is_contested = |index: u16| {
             let versions = self.versions(index..=index);
-            versions.windows(2).any(|pair| pair[0].1.1.append != pair[1].1.1.append)
+            versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append)
         };
         let end = (last as u16..u16::MAX).find(|index| !is_contested(*index)).unwrap_or(u16::MAX);
         let mut next = None;

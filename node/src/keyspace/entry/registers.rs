@@ -45,10 +45,10 @@ record! {
 }
 
 /// Some registers. Most writes have few, and need no allocation.
-pub(crate) type RegisterList = SmallVec<[Register; 16]>;
+pub(crate) type RegisterList = SmallVec<Register, 16>;
 
 /// The [times](super::name_of) of concurrent texts. Each node that creates a key writes one.
-pub(super) type Times = SmallVec<[Ticks; 2]>;
+pub(super) type Times = SmallVec<Ticks, 2>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
@@ -90,7 +90,7 @@ impl Registers {
             let block = block_of(new[0].0);
             let start = u16::from(block) * BLOCK_REGISTERS;
             // Nearly always a block has one version, which is copied rather than unpacked.
-            let versions: SmallVec<[&Blob; 2]> = registers.versions(time, block).collect();
+            let versions: SmallVec<&Blob, 2> = registers.versions(time, block).collect();
             let copy = match versions[..] {
                 [part] if part.len() == PACKED_BYTES => Some(raise_packed(part, start, new)),
                 _ => None,
@@ -143,7 +143,7 @@ impl Registers {
         if let ([new], only, None) = (new, versions.next(), versions.next()) {
             return raise_listed(only.map_or(&[], |list| list), *new);
         }
-        let mut all = RegisterList::from_slice(new);
+        let mut all = RegisterList::from(new);
         self.first(time).for_each(|list| all.extend(entries(list)));
         keep_highest(&mut all);
         list(all)

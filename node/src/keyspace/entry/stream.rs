@@ -298,7 +298,7 @@ impl Stream {
                 std::iter::from_fn(move || if is_reversed { entries.next_back() } else { entries.next() });
             entries.map(move |(id, body)| StreamEntry { id, writer, body }).peekable()
         });
-        let mut logs: SmallVec<[_; 1]> = logs.collect();
+        let mut logs: SmallVec<_, 1> = logs.collect();
         std::iter::from_fn(move || {
             let firsts = logs.iter_mut().enumerate().filter_map(|(at, log)| Some((log.peek()?.id, at)));
             let (_, at) = if is_reversed { firsts.max() } else { firsts.min() }?;
@@ -316,7 +316,7 @@ impl Group {
     pub(crate) fn pending(&self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Pending<'_>> {
         owners_in(&self.owners, ids).map(|(id, name)| {
             let all = self.consumers.get(name).and_then(|consumer| consumer.pending.get(id));
-            Pending { id: *id, consumer: name, delivery: all.map(latest).unwrap_or_default() }
+            Pending { id: *id, consumer: name, delivery: all.map_or_default(latest) }
         })
     }
 
@@ -473,7 +473,7 @@ pub(crate) fn add_pending(group: &mut Handle<'_, Group>, id: Id, consumer: &Blob
 
 /// Takes a pending entry from all consumers.
 pub(crate) fn release(group: &mut Handle<'_, Group>, id: Id) {
-    let owners: SmallVec<[_; 1]> = owners_in(&group.owners, id..=id).cloned().collect();
+    let owners: SmallVec<_, 1> = owners_in(&group.owners, id..=id).cloned().collect();
     owners.iter().for_each(|owner| remove_pending(group, owner));
 }
 

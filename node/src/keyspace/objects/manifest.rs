@@ -118,7 +118,7 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Blob {
         let (Content::Inline(rest) | Content::Chunked(rest)) = &self.content;
         let is_inline = matches!(self.content, Content::Inline(_));
-        let head = postcard::to_stdvec(&(is_inline, &self.head)).expect("a vector takes any value");
+        let head = postcard::to_vec(&(is_inline, &self.head)).expect("a vector takes any value");
         [&head[..], rest].concat().into()
     }
 
@@ -137,7 +137,7 @@ impl Manifest {
 
     /// Returns the chunks that an encoded manifest names.
     pub(crate) fn chunks_of(bytes: &Blob) -> Vec<Extent> {
-        Manifest::decode(bytes).map(|manifest| manifest.content.extents(0..u64::MAX)).unwrap_or_default()
+        Manifest::decode(bytes).map_or_default(|manifest| manifest.content.extents(0..u64::MAX))
     }
 }
 

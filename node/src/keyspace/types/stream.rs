@@ -148,7 +148,7 @@ impl Keyspace {
     /// Removes pending entries, if the group exists. Returns how many of them were pending.
     pub(crate) fn acknowledge(&mut self, key: &[u8], name: &[u8], ids: &[Id]) -> Result<usize, Error> {
         let Some(group) = self.stream(key)?.and_then(|stream| stream.group(name)) else { return Ok(0) };
-        let mut owners: SmallVec<[_; 1]> = ids.iter().flat_map(|id| group.owners_of(*id)).cloned().collect();
+        let mut owners: SmallVec<_, 1> = ids.iter().flat_map(|id| group.owners_of(*id)).cloned().collect();
         owners.sort_unstable();
         if !owners.is_empty() {
             self.update_group(key, name, |group| owners.iter().for_each(|it| remove_pending(group, it)));

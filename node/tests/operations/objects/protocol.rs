@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use base64::Engine;
 use ring::hmac;
 
-use super::{MIB, alone, aws_chunked};
+use super::{MIB, alone, aws_chunked, signed_chunk};
 use crate::common::Data;
 use crate::common::s3::{KEYS, content, sha256};
 
@@ -141,7 +141,8 @@ fn a_deletion_names_an_emoji_by_a_reference() {
     let deleted = host.ask("POST /shop?delete=", &[("x-amz-content-sha256", &*sha256(xml))], xml);
     assert_eq!(deleted.elements("Key"), ["😀ü"]);
     assert_eq!(host.ask("GET /shop/%F0%9F%98%80%C3%BC", &[], b"").status, 404);
-    assert_eq!(host.ask("POST /shop?delete=", &[], b"<").elements("Message"), ["MalformedXML"]);
+    // Some clients require a message.
+    assert!(host.ask("POST /shop?delete=", &[], b"<").elements("Message")[0].contains("malformed XML"));
 }
 
 #[test]
@@ -250,7 +251,6 @@ fn a_refused_put_leaves_nothing() {
         (("if-match", "\"tag\""), 501),
         (("if-unmodified-since", "Mon, 01 Jan 2001 00:00:00 GMT"), 501),
         (("content-range", "bytes 1-5000/5001"), 501),
-        (("x-amz-meta-a", "=?=\u{a0}"), 400),
         (("x-amz-acl", "public-read"), 501),
         (("x-amz-grant-read", "id=1"), 501),
         (("x-amz-server-side-encryption", "AES256"), 501),
@@ -301,7 +301,7 @@ fn a_refused_put_leaves_nothing() {
     for (len, says) in [("2", "longer"), ("4", "shorter"), ("3", "checksum")] {
         assert!(chunked(len, tea).unwrap().contains(says), "{says}");
     }
-    let huge = chunked("1073741824", &[&b"40000000\r\n"[..], &vec![0; 20 * MIB]].concat());
+    let huge = chunked("1073741824", &[signed_chunk(1 << 30), vec![0; 20 * MIB]].concat());
     assert!(huge.map_or_else(
         |error| error.kind() == std::io::ErrorKind::ConnectionReset,
         |it| it.contains("16 MiB")
@@ -315,6 +315,26 @@ fn a_refused_put_leaves_nothing() {
     cut.shutdown(Shutdown::Both).unwrap();
     host.expect_chunks(0);
     assert_eq!(host.ok("GET /shop", b"").elements("Key"), [""; 0]);
+}
+
+#[test]
+fn keys_with_control_characters_are_listed() {
+    let place = Data::new("objects-control");
+    let host = alone(&place);
+    host.ok("PUT /shop/a%01%0D%EF%BF%BFb", b"tea");
+    let begun = host.ok("POST /shop/a%01%0D%EF%BF%BFb?uploads=", b"");
+    for answer in [begun, host.ok("GET /shop", b""), host.ok("GET /shop?uploads=", b"")] {
+        assert_eq!(answer.elements("Key"), ["a&#1;&#13;&#65535;b"]);
+    }
+}
+
+#[test]
+fn a_hint_in_the_url_does_not_choose_the_operation() {
+    let place = Data::new("objects-hint");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    assert_eq!(host.ask("PUT /shop/b?x-id=PutObject", &[("x-amz-copy-source", "shop/a")], b"").status, 200);
+    assert_eq!(host.ok("GET /shop/b", b"").body, b"tea");
 }
 
 #[test]

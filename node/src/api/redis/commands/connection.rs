@@ -289,7 +289,7 @@ fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> Stri
 }
 
 fn local_address(session: &Session) -> String {
-    session.local_address.map(|address| address.to_string()).unwrap_or_default()
+    session.local_address.map_or_default(|address| address.to_string())
 }
 
 /// The clients that `CLIENT LIST` and `CLIENT KILL` select.

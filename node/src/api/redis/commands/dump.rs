@@ -188,7 +188,11 @@ impl<'a> Input<'a> {
             PACKED_HASH | ZIPPED_HASH => Value::Hash(block(&self.text(lease)?, lease)?),
             PACKED_SORTED | ZIPPED_SORTED => {
                 let all = block(&self.text(lease)?, lease)?;
-                let pairs = all.chunks_exact(2).map(|pair| Some((super::float(&pair[1])?, pair[0].clone())));
+                let pairs = all
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .map(|[member, score]| Some((super::float(score)?, member.clone())));
                 Value::Sorted(pairs.collect::<Option<_>>()?)
             }
             ZIPPED_LIST => {

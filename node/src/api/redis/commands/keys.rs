@@ -74,7 +74,7 @@ fn len(call: &mut Call<'_>) -> Outcome {
 
 fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
-    call.db.keys.has(from).then_some(()).ok_or(NO_KEY)?;
+    call.db.keys.has(from).ok_or(NO_KEY)?;
     let is_done = (replaces || !call.db.keys.has(to)) && claim_copy(call, from)?;
     if is_done {
         call.db.keys.rename(from, to);

@@ -156,7 +156,7 @@ fn candidates<I: Iterator>(
     /// The number of patterns that it is faster to match than to search.
     const FEW: usize = 16;
 
-    let mut groups = SmallVec::<[I; 1]>::new();
+    let mut groups = SmallVec::<I, 1>::new();
     for len in 0..=channel.len() {
         let prefix = &channel[..len];
         let next = channel.get(len).filter(|next| len < MAX_DEPTH && !WILDCARDS.contains(next));

@@ -30,7 +30,7 @@ use crate::keyspace::{Position, after};
 pub(super) const COMMANDS: &[Command] = &[
     read("scan", -2, NONE, scan)
         .with(Flags::NO_TOUCH)
-        .shards(|sharding, args| ShardList::from_elem(shard_of_cursor(sharding, args[1]), 1)),
+        .shards(|sharding, args| ShardList::from([shard_of_cursor(sharding, args[1])])),
     read("sscan", -3, ONE, |call| {
         scan_members(call, |db, key, page| {
             let set = db.keys.set(key)?;

@@ -308,7 +308,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
         return Ok(());
     }
     let (last, writer) = (stream.map_or(Id::MIN, Stream::last_id), call.db.cluster.stream_writer());
-    let node = Some(writer).filter(|_| !call.db.cluster.is_alone(&call.db.keys));
+    let node = (!call.db.cluster.is_alone(&call.db.keys)).then_some(writer);
     let exhausted = "ERR The stream has exhausted the last possible ID, unable to add more items";
     let id = match wanted {
         _ if last == Id::MAX => return Err(exhausted.into()),

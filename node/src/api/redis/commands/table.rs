@@ -327,12 +327,12 @@ impl Command {
         fixed.step_by(step).chain(self.more_keys.map_or(0..0, |find| find(args)))
     }
 
-    pub(super) fn keys_of<'a>(&self, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 8]> {
+    pub(super) fn keys_of<'a>(&self, args: &[&'a [u8]]) -> SmallVec<&'a [u8], 8> {
         self.key_positions(args).map(|at| args[at]).collect()
     }
 
     /// Returns the keys of a request; `None` if it may use others too.
-    pub(crate) fn all_keys_of<'a>(&self, args: &[&'a [u8]]) -> Option<SmallVec<[&'a [u8]; 8]>> {
+    pub(crate) fn all_keys_of<'a>(&self, args: &[&'a [u8]]) -> Option<SmallVec<&'a [u8], 8>> {
         self.shards.is_none().then(|| self.keys_of(args))
     }
 

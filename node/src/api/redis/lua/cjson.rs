@@ -282,11 +282,11 @@ impl Decoder<'_> {
     }
 
     fn string(&mut self) -> Result<Token> {
-        let mut bytes = SmallVec::<[u8; 64]>::new();
+        let mut bytes = SmallVec::<u8, 64>::new();
         let problem = loop {
             let plain =
                 self.text[self.at..].iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0)).count();
-            bytes.extend_from_slice(&self.text[self.at..self.at + plain]);
+            bytes.extend_from_slice_copy(&self.text[self.at..self.at + plain]);
             self.at += plain;
             match self.text[self.at..] {
                 [b'"', ..] => {

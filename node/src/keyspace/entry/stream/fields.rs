@@ -16,7 +16,7 @@ impl Body {
     /// Returns the block with the [`Fields`].
     #[inline]
     pub(crate) fn block(&self) -> Value<'_> {
-        Value::latest(self.0.values().map(|bytes| ((), bytes))).map(|((), block)| block).unwrap_or_default()
+        Value::latest(self.0.values().map(|bytes| ((), bytes))).map_or_default(|((), block)| block)
     }
 
     #[inline]

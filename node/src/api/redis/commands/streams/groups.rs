@@ -212,9 +212,10 @@ impl Claim {
         stream: &'a Stream,
         group: &Group,
         id: Id,
-    ) -> Option<SmallVec<[StreamEntry<'a>; 1]>> {
+    ) -> Option<SmallVec<StreamEntry<'a>, 1>> {
         let old = self.assignment.pending.get(&id).copied().or_else(|| group.delivery(id));
-        let entries: SmallVec<_> = stream.get(id).take(if self.only_ids { 1 } else { usize::MAX }).collect();
+        let entries: SmallVec<_, _> =
+            stream.get(id).take(if self.only_ids { 1 } else { usize::MAX }).collect();
         if entries.is_empty() {
             self.deleted.extend(old.map(|_| id));
             return None;
