@@ -1,5 +1,6 @@
 use rejoin::Replica;
 
+use super::pages::Granularity;
 use super::*;
 
 fn two() -> [Replica<Keys>; 2] {
@@ -244,5 +245,5 @@ fn writes_remove_the_pages_of_a_former_value() {
         set_bits(&mut keys[0], 4, 1, 1);
         view_of(&keys[0]).pages().unwrap().len()
     });
-    assert_eq!((pages, get(&keys[0], b"k").as_bytes()), ([101 - MAX_DROPPED_PAGES, 1], &[2, 1][..]));
+    assert_eq!((pages, get(&keys[0], b"k").as_bytes()), ([101 - write::MAX_DROPPED_PAGES, 1], &[2, 1][..]));
 }
