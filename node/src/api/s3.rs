@@ -71,6 +71,8 @@ pub(crate) fn routes(
         config.xml_max_body_size = MAX_BUFFERED_BYTES;
         // The operations have a higher limit.
         config.put_object_max_size = None;
+        // A put without a length would overwrite its object with nothing.
+        config.normalize_content_length = false;
         // With `?x-id=PutObject`, a copy would overwrite its target with nothing.
         config.operation_id_routing = false;
         // The body of a request for STS is read before its signature is checked.
@@ -198,15 +200,22 @@ async fn delete_objects(
 /// Stands for the `&` of a character reference until the XML is written. XML has no use for this character.
 const AMPERSAND: char = '\u{ffff}';
 
-/// Returns a key for an answer in XML. As with Amazon, control characters become references: `s3s` would fail on them.
-fn xml_text(key: &str) -> String {
-    key.chars().fold(String::new(), |mut text, character| {
-        match character {
-            '\0'..'\t' | '\x0b'..' ' | AMPERSAND => _ = write!(text, "{AMPERSAND}#{};", u32::from(character)),
-            _ => text.push(character),
+/// Returns true for the characters that XML forbids, and for a carriage return, which a parser turns into a line feed.
+fn needs_reference(character: char) -> bool {
+    matches!(character, '\0'..'\t' | '\x0b'..' ' | '\u{fffe}' | '\u{ffff}')
+}
+
+/// Returns a text for an answer in XML. As with Amazon, control characters become references: `s3s` would fail on them.
+fn xml_text(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if needs_reference(character) {
+            _ = write!(escaped, "{AMPERSAND}#{};", u32::from(character));
+        } else {
+            escaped.push(character);
         }
-        text
-    })
+    }
+    escaped
 }
 
 /// Completes the references of [`xml_text`]. The error for an unsatisfiable range gets the size of the object, by which
@@ -217,7 +226,7 @@ fn correct_xml(xml: Bytes, size: Option<u64>) -> Bytes {
         Some(size) => {
             text.replace("</Error>", &format!("<ActualObjectSize>{size}</ActualObjectSize></Error>")).into()
         }
-        None if text.contains(AMPERSAND) => text.replace(AMPERSAND, "&").into(),
+        None if text.contains(AMPERSAND) => text.replace(&format!("{AMPERSAND}#"), "&#").into(),
         None => xml,
     }
 }

@@ -24,8 +24,9 @@ async function version2() {
   assert(large.equals(await read(at)));
   assert.deepEqual(await read({ ...at, Range }), large.subarray(1048570, 1048591));
 
-  assert((await fetch(reader.getSignedUrl("putObject", at), { method: "PUT", body: "tea" })).ok);
-  assert.equal(await (await fetch(reader.getSignedUrl("getObject", at))).text(), "tea");
+  assert((await fetch(reader.getSignedUrl("putObject", { ...at, Metadata: { author: "Ada" } }), { method: "PUT", body: "tea" })).ok);
+  const answer = await fetch(reader.getSignedUrl("getObject", at));
+  assert.deepEqual([await answer.text(), answer.headers.get("x-amz-meta-author")], ["tea", "Ada"]);
 }
 
 async function version3() {

@@ -10,6 +10,7 @@ use s3s::dto::{
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 use super::service::{Answer, Effect, Service, owner, timestamp};
+use super::xml_text;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::Path;
 
@@ -84,7 +85,7 @@ pub(super) async fn list(
         buckets: Some(buckets),
         continuation_token,
         owner: Some(owner()),
-        prefix,
+        prefix: prefix.as_deref().map(xml_text),
     }))
 }
 
@@ -115,7 +116,9 @@ pub(super) async fn location(
 ) -> Answer<GetBucketLocationOutput> {
     let read = |keys: &mut Keyspace, bucket: &str| Ok(region_of(keys, bucket));
     let region = service.in_bucket(&request.input.bucket, Effect::Read, read).await?;
-    Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region.map(Into::into) }))
+    Ok(S3Response::new(GetBucketLocationOutput {
+        location_constraint: region.map(|region| xml_text(&region).into()),
+    }))
 }
 
 /// Returns the region that was named at the creation of a bucket.

@@ -20,6 +20,7 @@ use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
 use super::limits::{Budget, Guests, Intake, USUAL_BUFFERED_BYTES};
+use super::needs_reference;
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::{ConnectionPermit, Visitor};
 
@@ -47,6 +48,8 @@ const DEFAULTS: [(&str, &str); 4] = [
 const SIGNATURE: &str = "algorithm content-sha256 credential date expires signature signedheaders";
 /// The other headers that the SDK v2 for JavaScript moves into a presigned URL.
 const MOVED: &str = "cache-control content-md5 content-type";
+/// The parameters with a key, or a part of one.
+const KEYS: &str = "delimiter key-marker marker prefix start-after";
 
 /// The operations whose body is XML.
 const WITH_XML: [&str; 3] = ["CompleteMultipartUpload", "CreateBucket", "DeleteObjects"];
@@ -106,6 +109,7 @@ pub(super) fn parameters(uri: &Uri) -> Vec<(String, String)> {
 pub(super) fn admit(head: &mut Parts) -> S3Result {
     let parameters = parameters(&head.uri);
     check_browser(&head.method, &head.headers)?;
+    check_characters(&parameters)?;
     check_signed(&head.headers, &parameters)?;
     join_metadata(&mut head.headers);
     let withheld = move_to_headers(&parameters, &mut head.headers)?;
@@ -167,6 +171,20 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
     Ok(())
 }
 
+/// Refuses the characters that `s3s` could not repeat in an answer. Only keys may have them.
+fn check_characters(parameters: &[(String, String)]) -> S3Result {
+    let is_valid = |(name, value): &(String, String)| match &**name {
+        _ if lists(KEYS, name) => true,
+        // It is repeated in a header.
+        "versionId" => value.bytes().all(|byte| byte.is_ascii_graphic()),
+        _ => !name.contains(needs_reference) && !value.contains(needs_reference),
+    };
+    parameters
+        .iter()
+        .all(is_valid)
+        .ok_or_else(|| s3_error!(InvalidArgument, "a parameter has an invalid character"))
+}
+
 /// Turns each `+` in a path into a space, as Amazon does. Clients such as `aws4fetch` sign it as one.
 fn decode_pluses(uri: &mut Uri) -> S3Result {
     if uri.path().contains('+') {
@@ -202,6 +220,9 @@ pub(super) struct Withheld(pub(super) HeaderMap);
 /// all parameters, and only the headers that it lists, so it stays valid.
 fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> S3Result<Withheld> {
     let mut withheld = Withheld::default();
+    // The SDK v2 for JavaScript also lists such a parameter among the signed headers.
+    let signed = parameters.iter().find(|(name, _)| name == "X-Amz-SignedHeaders");
+    let signed: BTreeSet<&str> = signed.map_or_default(|(_, names)| names.split(';').collect());
     for (name, value) in parameters {
         let name = name.to_ascii_lowercase();
         let is_header =
@@ -209,7 +230,9 @@ fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> 
         // The SDK for JavaScript signs the checksum of an empty body when it has not seen the real one.
         let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
         if is_header && !is_placeholder {
-            let is_known = lists(MOVED, &name) || movable_headers().any(|known| known == name);
+            let is_known = lists(MOVED, &name)
+                || signed.contains(&*name)
+                || movable_headers().any(|known| known == name);
             let headers = if is_known { &mut *headers } else { &mut withheld.0 };
             let invalid = || s3_error!(InvalidArgument, "a parameter is not a valid header");
             let (name, value) = HeaderName::try_from(name)

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{self, ALGORITHMS};
 use super::headers::{is_aws_chunked, length, text};
+use super::needs_reference;
 use crate::hex::hex;
 use crate::peers::strangers::ConnectionPermit;
 
@@ -258,13 +259,17 @@ fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
     Ok(())
 }
 
-/// Replaces the references to characters beyond U+FFFF, such as `&#128512;`, if there are any. `s3s` refuses them.
+/// Replaces the references that `s3s` refuses, if there are any: those to characters beyond U+FFFF, such as `&#128512;`,
+/// and those to control characters, as our own lists have them.
 fn resolve_references(xml: &[u8]) -> Option<String> {
     let resolve = |piece: &str| {
         let (number, rest) = piece.split_once(';')?;
         let code =
             number.strip_prefix('x').map_or_else(|| number.parse(), |hex| u32::from_str_radix(hex, 16));
-        char::from_u32(code.ok().filter(|code| *code > 0xffff)?).map(|it| format!("{it}{rest}"))
+        let character = char::from_u32(code.ok()?)?;
+        let is_refused =
+            character > '\u{ffff}' || needs_reference(character) && !matches!(character, '\0' | '\r');
+        is_refused.then(|| format!("{character}{rest}"))
     };
     let mut pieces = str::from_utf8(xml).ok()?.split("&#");
     let mut resolved = pieces.next()?.to_owned();

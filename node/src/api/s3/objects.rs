@@ -230,6 +230,7 @@ pub(super) async fn delete_several(
             // MinIO's client for JavaScript sends an empty id for an object that it has listed without one.
             let version_id = version_id.filter(|id| !id.is_empty());
             remove(keys, bucket, &key, version_id.as_deref());
+            let version_id = version_id.as_deref().map(xml_text);
             DeletedObject { key: Some(xml_text(&key)), version_id, ..DeletedObject::default() }
         });
         Ok(each.collect::<Vec<_>>())

@@ -318,7 +318,7 @@ fn a_refused_put_leaves_nothing() {
 }
 
 #[test]
-fn keys_with_control_characters_are_listed() {
+fn keys_with_control_characters_are_listed_and_deleted() {
     let place = Data::new("objects-control");
     let host = alone(&place);
     host.ok("PUT /shop/a%01%0D%EF%BF%BFb", b"tea");
@@ -326,6 +326,24 @@ fn keys_with_control_characters_are_listed() {
     for answer in [begun, host.ok("GET /shop", b""), host.ok("GET /shop?uploads=", b"")] {
         assert_eq!(answer.elements("Key"), ["a&#1;&#13;&#65535;b"]);
     }
+    let deleted =
+        host.ok("POST /shop?delete=", b"<Delete><Object><Key>a&#1;&#13;&#65535;b</Key></Object></Delete>");
+    assert_eq!(deleted.elements("Key").len(), 1);
+    assert_eq!(host.ok("GET /shop", b"").elements("Key"), [""; 0]);
+    assert_eq!(host.ok("GET /?prefix=%01", b"").elements("Prefix"), ["&#1;"]);
+    for request in ["GET /shop?max-keys=%01", "GET /shop?%01=", "DELETE /shop/a?versionId=%C3%A9"] {
+        assert_eq!(host.ask(request, &[], b"").status, 400, "{request}");
+    }
+}
+
+#[test]
+fn a_put_without_a_length_does_not_empty_its_object() {
+    let place = Data::new("objects-no-length");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    let head = host.s3().presign("PUT /shop/a", 0).replace("content-length: 0\r\n", "");
+    assert_eq!(host.s3().send(&head, b"").unwrap().status, 411);
+    assert_eq!(host.ok("GET /shop/a", b"").body, b"tea");
 }
 
 #[test]
