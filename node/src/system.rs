@@ -5,7 +5,10 @@ use std::sync::OnceLock;
 use std::thread::{self, Thread};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_arena_purge_mult, mi_option_purge_delay};
+use mimalloc::sys::{
+    mi_option_arena_purge_min_size, mi_option_arena_purge_mult, mi_option_page_full_retain,
+    mi_option_purge_delay,
+};
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
 /// Unit tests have that of `allocation_counter`.
@@ -17,22 +20,28 @@ pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
 }
 
+/// Sets the options of the allocator. Threads that already run keep the former ones.
+pub(crate) fn configure_allocator() {
+    // By default the purge delay counts four times, and free ranges below 2 MiB are never purged.
+    mimalloc::option_set(mi_option_arena_purge_mult, 1);
+    mimalloc::option_set(mi_option_arena_purge_min_size, 64);
+    // Threads keep their full pages. Otherwise a cache whose values grow must evict far more before pages become empty.
+    mimalloc::option_set(mi_option_page_full_retain, -1);
+}
+
 /// Sets the time for which the allocator keeps free pages for reuse, in milliseconds. Then it *purges* them: it returns
 /// them to the system.
 pub(crate) fn set_purge_delay(millis: u16) {
     mimalloc::option_set(mi_option_purge_delay, millis.into());
 }
 
-/// Returns the allocator's free pages to the system, now and in each second from now on. The allocator itself does so
-/// only while it is busy. A thread of its own keeps the event loop from pausing for that.
+/// Purges the free pages whose delay has ended, now and in each second from now on. The allocator itself does so only
+/// after thousands of allocations. A thread of its own keeps the event loop from pausing for that.
 pub(crate) fn release_free_memory() {
     static THREAD: OnceLock<Option<Thread>> = OnceLock::new();
     let release = || {
-        // By default the delay counts four times, and free ranges below 2 MiB are never purged.
-        mimalloc::option_set(mi_option_arena_purge_mult, 1);
-        mimalloc::option_set(mi_option_arena_purge_min_size, 64);
         loop {
-            mimalloc::collect(true);
+            mimalloc::collect(false);
             thread::park_timeout(Duration::from_secs(1));
         }
     };

@@ -53,7 +53,7 @@ const MIN_LARGE_EVENT_BYTES: u64 = 16 << 10;
 /// The time for which the allocator keeps such pages for the next large values, in milliseconds.
 const LONG_PURGE_DELAY: u16 = 1_000;
 /// The time for which it keeps free pages otherwise.
-const DEFAULT_PURGE_DELAY: u16 = 50;
+const DEFAULT_PURGE_DELAY: u16 = 10;
 
 // All threads share the pool, since `--memory` limits the process.
 static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);
@@ -322,6 +322,9 @@ impl Memory {
 
     fn measure(&mut self) {
         (self.measured, self.allocated) = self.limit.map_or((0, 0), |_| (resident(), allocated()));
+        if self.limit.is_some_and(|limit| self.measured > limit / 2) {
+            release_free_memory();
+        }
         self.limit.inspect(|limit| self.fragmentation.follow(*limit, self.measured, self.allocated));
         // Fast writers would get far beyond both bounds before the next tick.
         self.is_full |= self.fills_holes && self.limit < Some(self.measured) && !self.has_holes();
@@ -361,9 +364,6 @@ impl Db {
         let memory = &mut self.memory;
         memory.fills_holes = !frees_pages && exceeded.is_some() && memory.has_holes();
         memory.is_full = exceeded.is_some() && !memory.fills_holes;
-        if exceeded.is_some() {
-            release_free_memory();
-        }
     }
 
     /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,
