@@ -235,9 +235,7 @@ impl Db {
         self.keys.flush_log();
         // The shard of a change may be stored and closed already.
         self.pubsub.watchers.wake(self.keys.changes_mut());
-        if !self.waits.behind.is_empty() && self.waits.update_received(self.keys.foreign_events()) {
-            self.waits.wake_behind();
-        }
+        self.wake_caught_up();
         self.cache.iter_mut().for_each(|cache| cache.wake(&self.keys));
         let (now, has_failed) = (self.cluster.uptime(), self.keys.disk_error().is_some());
         let stored = match has_failed.then(|| self.disk.repair(&mut self.keys, now)) {

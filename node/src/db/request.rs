@@ -21,7 +21,7 @@ use rejoin::Version;
 use smallvec::SmallVec;
 
 use super::Db;
-use super::waits::Wake;
+use super::waits::{Condition, Wake};
 use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
 use crate::cluster::quorum::{Consistency, MAX_WAITING, Outcome, Wanted};
 use crate::error::Error;
@@ -40,9 +40,9 @@ pub(crate) trait Operation {
     /// Returns true if the operation [would reset](Db::would_reset) a counter or an expired value.
     fn would_reset(&self, db: &Db) -> bool;
 
-    /// Returns true if this node has the events that the client has seen on other nodes.
-    fn has_context(&self, _db: &Db, _shards: &[usize]) -> bool {
-        true
+    /// Returns a condition to wait for, if this node lacks events that the client has seen on other nodes.
+    fn missing_context(&self, _db: &Db, _shards: &[usize]) -> Option<Condition> {
+        None
     }
 
     /// Returns the keys that the operation uses; `None` if they may be any.
@@ -184,8 +184,8 @@ impl Db {
             }
         }
         if request.next == Stage::Run {
-            if !operation.has_context(self, &request.shards) {
-                return self.await_context(ticket, request);
+            if let Some(condition) = operation.missing_context(self, &request.shards) {
+                return self.await_context(ticket, request, condition);
             }
             if !request.shards.is_empty() && self.must_wait_for_keys(ticket, operation)? {
                 request.pin = self.pin(&request.shards);
@@ -369,14 +369,19 @@ impl Db {
         Progress::Waiting
     }
 
-    fn await_context(&mut self, ticket: Ticket, request: &mut Request) -> Result<Progress, Error> {
+    fn await_context(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request,
+        condition: Condition,
+    ) -> Result<Progress, Error> {
         let now = self.cluster.uptime();
         if now >= *request.behind_until.get_or_insert(now + request.timeout) {
             return Err(Error::TokenAhead);
         }
         self.waits.check_room(ticket)?;
         request.pin = self.pin(&request.shards);
-        self.waits.behind.push(ticket);
+        self.waits.behind.push((ticket, condition));
         Ok(Progress::Waiting)
     }
 }
@@ -437,6 +442,21 @@ mod tests {
             write.would_reset = !catches_up;
             assert_eq!(resume(&mut db, HOLD_TIMEOUT, &mut request, &mut write), outcome);
             assert_eq!(write.has_run, catches_up);
+        }
+    }
+
+    #[test]
+    fn the_events_of_other_nodes_wake_only_the_requests_that_wait_for_them() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut request = Request::new([0][..].into(), Consistency::One, 1_000);
+        let waiting = db.await_context(TICKET, &mut request, Box::new(|db| db.keys.has(b"awaited")));
+        assert_eq!(waiting, Ok(Progress::Waiting));
+        let mut other = Keyspace::new(Sharding::default());
+        for (key, woken) in [(&b"another"[..], 0), (b"awaited", 1)] {
+            _ = other.add_members(key, &[b"member"]);
+            db.keys.load(0, rejoin::Replica::over(other.replica(0).state().clone()));
+            db.commit();
+            assert_eq!(db.take_woken().len(), woken);
         }
     }
 

@@ -28,6 +28,9 @@ pub(crate) enum Wake {
     Published(Vec<Message>),
 }
 
+/// Returns true once a request can continue. Unlike a retry, this needs no message to the thread of the request.
+pub(crate) type Condition = Box<dyn Fn(&Db) -> bool + Send>;
+
 #[derive(Default)]
 pub(super) struct Waits {
     /// The tasks on other threads, which are woken through a channel, and the number of the last one.
@@ -37,9 +40,9 @@ pub(super) struct Waits {
     pub(super) woken: Vec<(Ticket, Wake)>,
     /// The requests that wait until the node has caught up. They retry at each tick.
     pub(super) held: Vec<Ticket>,
-    /// The requests that wait for events of other nodes. They also retry when any have arrived.
-    pub(super) behind: Vec<Ticket>,
-    /// The number of those events at their last retry.
+    /// The requests that wait for events of other nodes. They also retry when those have arrived.
+    pub(super) behind: Vec<(Ticket, Condition)>,
+    /// The number of those events at the last check of the conditions.
     received: u64,
     /// The requests that wait until their keys are merged or removed. They retry in each iteration.
     pub(super) unready: Vec<Ticket>,
@@ -70,12 +73,7 @@ impl Waits {
     }
 
     pub(super) fn wake_behind(&mut self) {
-        std::mem::take(&mut self.behind).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
-    }
-
-    /// Records the number of events of other nodes. Returns true if it has changed.
-    pub(super) fn update_received(&mut self, received: u64) -> bool {
-        std::mem::replace(&mut self.received, received) != received
+        std::mem::take(&mut self.behind).into_iter().for_each(|(ticket, _)| self.wake(ticket, Wake::Retry));
     }
 
     pub(super) fn wake_unready(&mut self) {
@@ -132,6 +130,21 @@ impl Db {
     /// Wakes a connection again, after other clients have been served.
     pub(crate) fn retry(&mut self, ticket: Ticket) {
         self.waits.wake(ticket, Wake::Retry);
+    }
+
+    /// Wakes the requests whose awaited events have arrived.
+    pub(super) fn wake_caught_up(&mut self) {
+        if self.waits.behind.is_empty() {
+            return;
+        }
+        let received = self.keys.foreign_events();
+        if std::mem::replace(&mut self.waits.received, received) != received {
+            let mut behind = std::mem::take(&mut self.waits.behind);
+            for (ticket, _) in behind.extract_if(.., |(_, is_met)| is_met(self)).collect::<Vec<_>>() {
+                self.waits.wake(ticket, Wake::Retry);
+            }
+            self.waits.behind = behind;
+        }
     }
 
     /// Ends the wait of a connection that has left, at the next tick.

@@ -33,6 +33,7 @@ use crate::cluster::TICK;
 use crate::config::Consistency;
 use crate::db::Db;
 use crate::db::request::{Operation, Request};
+use crate::db::waits::Condition;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId};
@@ -248,8 +249,11 @@ impl Operation for Arrival {
         false
     }
 
-    fn has_context(&self, db: &Db, shards: &[usize]) -> bool {
-        shards.iter().all(|shard| db.keys.replica(*shard).version().covers(&self.0))
+    fn missing_context(&self, db: &Db, shards: &[usize]) -> Option<Condition> {
+        let (version, shards) = (self.0.clone(), shards.to_vec());
+        let has_arrived =
+            move |db: &Db| shards.iter().all(|shard| db.keys.replica(*shard).version().covers(&version));
+        (!has_arrived(db)).then(|| Box::new(has_arrived) as Condition)
     }
 
     fn keys(&self) -> Option<Vec<Blob>> {

@@ -12,6 +12,7 @@ use super::session_token::SessionToken;
 use super::{ApiError, Node};
 use crate::db::Db;
 use crate::db::request::{self, Operation};
+use crate::db::waits::Condition;
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
@@ -39,8 +40,12 @@ impl Operation for Work {
         self.requests.iter().any(|request| request.would_reset(db))
     }
 
-    fn has_context(&self, db: &Db, shards: &[usize]) -> bool {
-        self.token.is_met(db, shards)
+    fn missing_context(&self, db: &Db, shards: &[usize]) -> Option<Condition> {
+        if self.token.is_met(db, shards) {
+            return None;
+        }
+        let (token, shards) = (self.token.clone(), shards.to_vec());
+        Some(Box::new(move |db| token.is_met(db, &shards)))
     }
 
     fn keys(&self) -> Option<Vec<Blob>> {
