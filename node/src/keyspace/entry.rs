@@ -35,12 +35,12 @@ use std::ops::Bound;
 use rejoin::causality::Ticks;
 use rejoin::codec::Packed;
 use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
-use rejoin::{Counter, DotStore, LwwRegister, MvRegister, OrSet, element, record};
+use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
 use self::chunks::{Chunks, Written};
 use self::deadline::Deadline;
 pub(crate) use self::deadline::{begin, expire, repeat_expiry};
-use self::decimal::{float, integer, is_fine};
+use self::decimal::{float, integer, is_fine, text_of};
 use self::hyperloglog::Register;
 pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
@@ -55,7 +55,7 @@ use self::stream::Stream;
 pub(crate) use self::value::Value;
 pub(crate) use self::write::{
     add, changes_increments, clear, clear_increments, copy, delete, edit_stream, patch, raise_registers,
-    rewrite, rewrite_text, set, set_field, set_score, set_text,
+    rewrite, rewrite_text, set, set_text,
 };
 pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
@@ -607,6 +607,33 @@ impl<'a> View<'a> {
     /// Returns true if a reader sees something.
     pub(crate) fn is_live(self, now: u64) -> bool {
         self.expires_at() > now && self.kind().is_some()
+    }
+}
+
+/// Sets a score, and returns it as it is read.
+pub(crate) fn set_score(scores: &mut Edit<'_, DotMap<Blob, Field>>, member: &[u8], score: f64) -> f64 {
+    // The addition turns -0 into 0.
+    set_field(scores, member, text_of(score + 0.0).into_bytes());
+    score + 0.0
+}
+
+/// Sets a value in a hash.
+pub(crate) fn set_field<'a>(
+    fields: &mut Edit<'_, DotMap<Blob, Field>>,
+    key: &[u8],
+    value: impl Into<Value<'a>>,
+) {
+    let mut field = fields.entry(key.into());
+    let (first, rest) = value.into().into_facts();
+    field.text.set(first);
+    for chunk in rest {
+        let mut facts = field.text.inner();
+        let time = facts.values().map(|(time, _)| *time).max().unwrap_or_default();
+        facts.add((time, chunk));
+    }
+    // The new value replaces what was added before.
+    if field.added.get().is_some() {
+        field.added.clear();
     }
 }
 

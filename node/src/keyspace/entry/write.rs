@@ -1,20 +1,19 @@
 //! The writes to an [`Entry`].
 
+use rejoin::OrSet;
 use rejoin::causality::Stamp;
-use rejoin::kernel::{Change, DotMap, Editable, Handle};
-use rejoin::{Edit, OrSet};
+use rejoin::kernel::{Change, Editable, Handle};
 
 use super::chunks::write_text;
 use super::deadline::{carry_over, expire, repeat_expiry};
-use super::decimal::text_of;
 use super::hyperloglog::Register;
 use super::pages::{Granularity, MAX_WHOLE_BYTES, Patch, bases_of};
 use super::parts::Parts;
 use super::registers::{self, Registers, Sketch};
 use super::stream::{self, Stream};
 use super::{
-    Added, BLANK, Blob, CONTINUED, Collections, Entry, Field, Item, Kind, LongBlob, NEVER, Part, Sorted,
-    StringValue, Value, name_of, view, winner,
+    Added, BLANK, CONTINUED, Collections, Entry, Item, Kind, LongBlob, NEVER, Part, Sorted, StringValue,
+    name_of, set_field, view, winner,
 };
 
 /// The number of a former text's pages that a write of pages removes.
@@ -208,31 +207,4 @@ pub(crate) fn changes_increments(change: &<Entry as Editable>::Change) -> bool {
         change.more.get().into_iter().flat_map(|more| [Some(&more.hash), more.sorted.get()]).flatten();
     let mut added = members.flat_map(|fields| fields.iter()).filter_map(|(_, field)| field.added.get());
     added.any(is_added) || change.extras.get().is_some_and(|extras| is_added(&extras.added))
-}
-
-/// Sets a score, and returns it as it is read.
-pub(crate) fn set_score(scores: &mut Edit<'_, DotMap<Blob, Field>>, member: &[u8], score: f64) -> f64 {
-    // The addition turns -0 into 0.
-    set_field(scores, member, text_of(score + 0.0).into_bytes());
-    score + 0.0
-}
-
-/// Sets a value in a hash.
-pub(crate) fn set_field<'a>(
-    fields: &mut Edit<'_, DotMap<Blob, Field>>,
-    key: &[u8],
-    value: impl Into<Value<'a>>,
-) {
-    let mut field = fields.entry(key.into());
-    let (first, rest) = value.into().into_facts();
-    field.text.set(first);
-    for chunk in rest {
-        let mut facts = field.text.inner();
-        let time = facts.values().map(|(time, _)| *time).max().unwrap_or_default();
-        facts.add((time, chunk));
-    }
-    // The new value replaces what was added before.
-    if field.added.get().is_some() {
-        field.added.clear();
-    }
 }
