@@ -10,6 +10,8 @@ import WebSocket from "ws";
 import * as Y from "yjs";
 
 const PORT = 5790;
+// By default it closes a connection that opens more than 100 documents at once.
+const LIMITS = { maxPendingDocuments: 2000, maxUnauthenticatedQueueMessages: 100000 };
 let bytes = 0;
 
 class CountingSocket extends WebSocket {
@@ -102,5 +104,5 @@ async function measure(part) {
   process.exit();
 }
 
-if (process.argv[2] == "serve") await new Server({ port: PORT, address: "127.0.0.1", quiet: true, onListen: async () => console.log("up") }).listen();
+if (process.argv[2] == "serve") await new Server({ port: PORT, address: "127.0.0.1", quiet: true, ...LIMITS, onListen: async () => console.log("up") }).listen();
 else await measure(process.argv[2] == "latency" ? latency : opening);

@@ -183,7 +183,7 @@ impl Text for Cola {
 
     fn edit_one(&mut self, edit: &Edit) -> Vec<u8> {
         let mut message = Vec::new();
-        self.write(edit, |edit| message = postcard::to_extend(&edit, std::mem::take(&mut message)).unwrap());
+        self.write(edit, |edit| postcard::to_extend(&edit, &mut message).unwrap());
         message
     }
 
