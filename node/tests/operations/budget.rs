@@ -361,11 +361,11 @@ fn subscriptions_count_as_data() {
 /// Returns a client whose open transaction leaves less than 3 MB of the memory for requests.
 fn take_budget(port: u16, other: &mut Redis) -> Redis {
     let (mut client, echo) = (Redis::connect(port), format!("ECHO {}", "x".repeat(1 << 20)));
-    // The memory for requests stays at 80 MiB, and writes still have room.
-    other.ask("CONFIG SET maxmemory 160mb");
+    // Requests get half of this. The rest has room for writes, and for the 55 MB of code of a debug build.
+    other.ask("CONFIG SET maxmemory 240mb");
     other.ask("SETRANGE text 2999999 x");
     client.ask("MULTI");
-    (0..78).for_each(|_| assert_eq!(client.ask(&echo), "+QUEUED"));
+    (0..118).for_each(|_| assert_eq!(client.ask(&echo), "+QUEUED"));
     assert_refused(&other.ask("GET text"));
     client
 }
