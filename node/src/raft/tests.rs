@@ -25,15 +25,18 @@ impl Drop for Directory {
     }
 }
 
+fn start_event_loop() -> (Handle, Arc<Tls>) {
+    let tls = Arc::new(Tls::new(&Serve::default()).unwrap());
+    let db = Db::committed(Node::default(), Some(crate::error::Error::NoGroup));
+    let thread = event_loop::LoopThread::spawn("test").unwrap();
+    (event_loop::start(thread, db, Instant::now(), None, tls.clone()).unwrap().0, tls)
+}
+
 struct Stores;
 
 impl StoreBuilder<Types, Log, Machine, Directory> for Stores {
     async fn build(&self) -> Result<(Directory, Log, Machine), StorageError<Types>> {
-        let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
-        let db = Db::committed(Node::default(), Some(crate::error::Error::NoGroup));
-        let (handle, _) =
-            event_loop::start(event_loop::LoopThread::spawn("test").unwrap(), db, Instant::now(), None, tls)
-                .unwrap();
+        let (directory, (handle, _)) = (Directory::new(), start_event_loop());
         let (log, (machine, _)) =
             (Log::open(&directory.0).await.unwrap(), Machine::open(&directory.0, handle).unwrap());
         Ok((directory, log, machine))
@@ -43,6 +46,28 @@ impl StoreBuilder<Types, Log, Machine, Directory> for Stores {
 #[tokio::test]
 async fn the_storage_passes_the_suite_of_openraft() {
     Suite::test_all(Stores).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_heartbeat_gives_up_on_a_stalled_connection_before_an_earlier_call() {
+    use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+
+    let stalled = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let member = Member { address: format!("http://{}", stalled.local_addr().unwrap()), ..Member::default() };
+    let ((handle, tls), (id, secret, documents, callers, logged, sent)) =
+        (start_event_loop(), Default::default());
+    let name = member.address.parse().unwrap();
+    let mut group =
+        Network::new(Peers { handle, id, name, secret, tls, documents, callers, logged, sent }).of(1);
+    let call = |mut client: network::Client| async move {
+        let request = openraft::raft::VoteRequest::new(openraft::Vote::new(1, 1), None);
+        client.vote(request, RPCOption::new(Duration::MAX)).await
+    };
+    let earlier = tokio::spawn(call(group.new_client(2, &member).await));
+    let _connection = stalled.accept().await.unwrap();
+    sleep(Duration::from_millis(10)).await;
+    assert!(call(group.new_heartbeat_client(2, &member).await).await.is_err());
+    assert!(!earlier.is_finished());
 }
 
 #[tokio::test]

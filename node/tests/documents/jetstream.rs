@@ -254,3 +254,13 @@ fn a_connection_without_acknowledgements_is_replaced() {
     writer.put("a", &value);
     reader.expect("/v1/keys/a", &value);
 }
+
+#[test]
+#[ignore = "needs nats-server"]
+fn an_authority_for_the_peers_does_not_force_tls_on_nats() {
+    let (place, [n, p]) = (Place::new("nats-authority"), free_ports());
+    let certified = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
+    fs::write(place.data.at("cert"), certified.cert.pem()).unwrap();
+    let _nats = Nats::start(&place, n);
+    published(&node(&place, p, n, "--tls-ca @cert"));
+}
