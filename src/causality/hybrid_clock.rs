@@ -193,6 +193,8 @@ impl core::error::Error for ClockError {}
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
 
     fn clock() -> HybridClock {
@@ -222,7 +224,7 @@ mod tests {
     fn the_far_future_is_not_followed_but_can_be_replaced() {
         let mut clock = clock();
         let far = Stamp::new(Ticks::at_millis(1 << 44), ReplicaId::from_u128(9));
-        assert!(matches!(clock.observe(far, 1_000), Err(ClockError::Drift { .. })));
+        assert_matches!(clock.observe(far, 1_000), Err(ClockError::Drift { .. }));
         assert!(clock.tick_above(far, 1_000).unwrap() > far);
         assert_eq!(clock.tick(1_001).unwrap().millis(), 1_001);
     }
@@ -278,7 +280,7 @@ mod tests {
     fn no_drift_bound_lets_a_clock_reach_the_last_stamp() {
         let mut clock = clock().with_max_drift(u64::MAX);
         let last = Stamp::new(Ticks::MAX, ReplicaId::from_u128(9));
-        assert!(matches!(clock.observe(last, 1_000), Err(ClockError::Drift { .. })));
+        assert_matches!(clock.observe(last, 1_000), Err(ClockError::Drift { .. }));
         assert_eq!(clock.tick(1_000).unwrap().millis(), 1_000);
     }
 

@@ -1,5 +1,6 @@
 //! Replicas in a real folder, whose process is killed.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -147,8 +148,8 @@ fn a_folder_can_be_opened_once_and_checked_while_it_is_closed() {
     let _held = PROCESSES.lock().unwrap_or_else(PoisonError::into_inner);
     let scratch = Scratch::new("locked");
     let mut folder = Folder::open(&scratch.0).unwrap();
-    assert!(matches!(Folder::open(&scratch.0), Err(FolderError::Locked)));
-    assert!(matches!(Folder::check(&scratch.0), Err(FolderError::Locked)));
+    assert_matches!(Folder::open(&scratch.0), Err(FolderError::Locked));
+    assert_matches!(Folder::check(&scratch.0), Err(FolderError::Locked));
     let mut visits: Replica<Counter> = folder.recover("visits").unwrap();
     for _ in 0..3 {
         visits.edit(|visits| visits.add(1));

@@ -1,6 +1,7 @@
 //! Causal delivery: exactly once, and causes before effects, with any network and any malicious
 //! input.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
@@ -146,7 +147,7 @@ fn an_operations_dot_is_that_of_its_envelope() {
     assert_eq!(inbox.send(&mut set, |set, _| set.prepare_remove("x")), None);
     let third = inbox.send(&mut set, |set, mint| Some(set.prepare_insert("y", mint))).unwrap();
     assert_eq!(third.dot(), dot(A, 3));
-    assert!(matches!(third.op(), SetOp::Insert { dot, .. } if *dot == third.dot()));
+    assert_matches!(third.op(), SetOp::Insert { dot, .. } if *dot == third.dot());
 }
 
 #[test]
@@ -620,7 +621,7 @@ impl World {
                 assert!(inbox.known().contains(envelope.dot()));
             }
             Err(why) => {
-                assert!(matches!(why, InboxError::Full | InboxError::SenderFull), "{why}");
+                assert_matches!(why, InboxError::Full | InboxError::SenderFull);
                 assert_eq!(looks(inbox), before);
                 assert!(envelope.dot().counter() > 1 || envelope.after().iter().len() > 0, "it was due");
             }

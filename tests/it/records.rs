@@ -1,5 +1,7 @@
 //! Replicas that are stored as records. After any history, the records restore the replica.
 
+use std::assert_matches;
+
 use rejoin::persist::{Record, RecordError, Recovery};
 use rejoin::replica::LogBounds;
 use rejoin::sync::{Config, Group, Link};
@@ -228,9 +230,9 @@ fn records_that_do_not_fit_are_refused() {
     assert_eq!(recovery.replay(&shop.records[0].bytes), Ok(true));
     assert_eq!(recovery.replay(&shop.records[2].bytes), Err(RecordError::Missing { number: 2 }));
     assert_eq!(recovery.state().len(), 1);
-    assert!(matches!(Recovery::<Counter>::new().replay(&shop.records[0].bytes), Err(RecordError::OtherType)));
+    assert_matches!(Recovery::<Counter>::new().replay(&shop.records[0].bytes), Err(RecordError::OtherType));
     let whole = shop.replica.save().bytes;
-    assert!(matches!(Recovery::<Counter>::new().replay(&whole), Err(RecordError::OtherType)));
+    assert_matches!(Recovery::<Counter>::new().replay(&whole), Err(RecordError::OtherType));
     for end in 0..whole.len() {
         assert!(Replica::<OrSet<u8>>::load(&whole[..end]).is_err(), "{end}");
     }
@@ -389,7 +391,7 @@ fn a_record_with_the_last_number_is_refused() {
     let mut bytes = vec![0xFF; 9];
     bytes.push(1);
     bytes.extend_from_slice(&shop.save().bytes[1..]);
-    assert!(matches!(Replica::<Counter>::load(&bytes), Err(RecordError::Malformed(_))));
+    assert_matches!(Replica::<Counter>::load(&bytes), Err(RecordError::Malformed(_)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A hub on a disk that hangs or fails.
 
+use std::assert_matches;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -133,8 +134,8 @@ async fn survives(fault: Fault) {
     let refused = timeout(SOON, written.synced()).await;
     let read = timeout(SOON, hub.read("b")).await;
     disk.set(Fault::None);
-    assert!(matches!(refused, Ok(Err(Error::Refused(Refusal::Unavailable)))), "{refused:?}");
-    assert!(matches!(read, Ok(Ok(Some(_)))), "{read:?}");
+    assert_matches!(refused, Ok(Err(Error::Refused(Refusal::Unavailable))));
+    assert_matches!(read, Ok(Ok(Some(_))));
     let healed = async {
         while written.synced().await.is_err() {
             sleep(Duration::from_millis(20)).await;

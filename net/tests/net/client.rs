@@ -1,5 +1,6 @@
 //! The features of a client.
 
+use std::assert_matches;
 use std::fs;
 use std::pin::pin;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ async fn dropped_documents_are_sent_and_then_leave_memory() {
     assert_eq!(server.hub.stats().clients, 1);
     assert_eq!(client.document::<Cart>(&name(49)).await.unwrap().read(|cart| cart.visits.get()), 1);
     assert_eq!(server.hub.list("Carts/4", &name(40), 2).await.unwrap(), [name(41), name(42)]);
-    assert!(matches!(client.document::<Cart>("").await, Err(Error::Name)));
+    assert_matches!(client.document::<Cart>("").await, Err(Error::Name));
 }
 
 #[tokio::test]
@@ -201,7 +202,7 @@ async fn old_code_and_the_hub_keep_a_new_field() {
     let server = Server::start().await;
     let client = server.client("new", "write");
     let new = client.document::<Newer>("cart").await.unwrap();
-    assert!(matches!(client.document::<Cart>("cart").await, Err(Error::OtherType)));
+    assert_matches!(client.document::<Cart>("cart").await, Err(Error::OtherType));
     new.edit(|cart| cart.coupon.set(10)).await.unwrap();
     soon(new.synced()).await.unwrap();
     add(&server.cart("old", "write").await, "tea").await;
@@ -236,9 +237,9 @@ async fn a_wrong_path_and_an_untrusted_certificate_are_errors() {
     for (url, reason) in [(url.clone(), "certificate"), (server.url() + "/other", "404")] {
         let cart = Client::open(&folder, &url, "write").unwrap().document::<Cart>("cart").await.unwrap();
         let error = soon(cart.synced()).await.unwrap_err();
-        assert!(matches!(&error, Error::Rejected(text) if text.contains(reason)), "{error}");
+        assert_matches!(&error, Error::Rejected(text) if text.contains(reason));
     }
-    assert!(matches!(Client::open(&folder, "http://localhost", "write"), Err(Error::Config(_))));
+    assert_matches!(Client::open(&folder, "http://localhost", "write"), Err(Error::Config(_)));
 
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certified.cert.der().clone()).unwrap();

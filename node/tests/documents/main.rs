@@ -5,6 +5,7 @@ mod common;
 #[cfg(all(feature = "nats", target_os = "linux"))]
 mod jetstream;
 
+use std::assert_matches;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -93,7 +94,7 @@ async fn sees(list: &mut Doc<List>, item: &str) {
 #[track_caller]
 fn assert_refused(result: Result<(), Error>, expected: Refusal) {
     let error = result.unwrap_err();
-    assert!(matches!(error, Error::Refused(refusal) if refusal == expected), "{error:?}");
+    assert_matches!(error, Error::Refused(refusal) if refusal == expected);
 }
 
 /// Asks for a WebSocket. Returns the status of the answer, and the connection.
@@ -185,7 +186,7 @@ async fn a_node_without_a_key_has_no_hub_and_is_asked_once() {
     sleep(Duration::from_millis(500)).await;
     assert!(two.get("/metrics").contains("{status=\"4xx\"} 1\n"));
     assert!(two.get("/sync").contains("--access-key"));
-    assert!(matches!(add(&place.list("ben", &[q]).await, "tea").await, Err(Error::Rejected(_))));
+    assert_matches!(add(&place.list("ben", &[q]).await, "tea").await, Err(Error::Rejected(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicU32, Ordering};
 
@@ -337,7 +338,7 @@ fn any_damage_to_any_file_is_refused_until_it_is_salvaged() {
         }
         let opened = Folder::on(Box::new(disk.crash(|_| 0)), Durability::Always);
         let verified = opened.and_then(|folder| folder.verify());
-        assert!(matches!(verified, Err(FolderError::Damaged { .. })), "seed {seed}: {name}: {verified:?}");
+        assert_matches!(verified, Err(FolderError::Damaged { .. }), "seed {seed}: {name}");
 
         assert!(!salvage(&mut disk).unwrap().is_empty());
         let ids = (shop.books.id(), shop.visits.id());
@@ -374,8 +375,8 @@ fn a_hole_after_the_last_fsync_is_a_torn_tail() {
 fn files_of_another_format_are_not_called_damaged() {
     let mut disk = SimulatedDisk::default();
     disk.replace("1.log", b"rejoinL\x01 and a key").unwrap();
-    assert!(matches!(salvage(&mut disk), Err(FolderError::OtherFormat)));
-    assert!(matches!(Folder::on(Box::new(disk), Durability::Always), Err(FolderError::OtherFormat)));
+    assert_matches!(salvage(&mut disk), Err(FolderError::OtherFormat));
+    assert_matches!(Folder::on(Box::new(disk), Durability::Always), Err(FolderError::OtherFormat));
 }
 
 #[test]
@@ -400,9 +401,9 @@ fn a_replica_is_recovered_once() {
     let disk = SimulatedDisk::default();
     let mut folder = Folder::on(Box::new(disk), Durability::Always).unwrap();
     let mut stranger = Replica::<Counter>::with_id(ReplicaId::from_u128(7));
-    assert!(matches!(folder.store("visits", &mut stranger), Err(FolderError::InUse)));
+    assert_matches!(folder.store("visits", &mut stranger), Err(FolderError::InUse));
     let first = folder.recover::<Counter>("visits").unwrap();
-    assert!(matches!(folder.recover::<Counter>("visits"), Err(FolderError::InUse)));
+    assert_matches!(folder.recover::<Counter>("visits"), Err(FolderError::InUse));
     assert!(folder.roots().eq(["visits"]) && first.is_stored());
 }
 
@@ -638,7 +639,7 @@ fn records_after_a_deleted_snapshot_are_read() {
 fn a_replica_is_not_stored_under_the_name_of_another() {
     let mut folder = open(&SimulatedDisk::default(), Durability::Always);
     let [mut here, mut there] = ["here", "there"].map(|name| folder.recover::<Counter>(name).unwrap());
-    assert!(matches!(folder.store("here", &mut there), Err(FolderError::InUse)));
+    assert_matches!(folder.store("here", &mut there), Err(FolderError::InUse));
     folder.store("here", &mut here).unwrap();
 }
 

@@ -1,6 +1,8 @@
 //! Many small messages. The work that they cause is in proportion to their bytes, or is paid for by
 //! time.
 
+use core::assert_matches;
+
 use super::reconciling::time_until_equal;
 use super::*;
 use crate::codec::Codec;
@@ -332,7 +334,7 @@ fn bytes_that_are_not_a_message_are_refused() {
     for bytes in [&[12_u8][..], &[255; 100], &[3], &[1, 255, 255], &[11, 255, 255, 255, 255]] {
         let mut victim = Victim::new(set(1, 0..10), &events(9, 1..=1), &Config::default());
         victim.say_bytes(bytes);
-        assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{bytes:?}: {:?}", victim.refused);
+        assert_matches!(victim.refused[..], [LinkError::Malformed(_)], "{bytes:?}");
     }
 }
 

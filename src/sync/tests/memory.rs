@@ -1,5 +1,7 @@
 //! The memory that is held for a peer is bounded by `Config`.
 
+use core::assert_matches;
+
 use super::reconciling::time_until_equal;
 use super::*;
 use crate::sim::forger::Part;
@@ -78,11 +80,11 @@ fn versions_with_gaps_are_refused_beyond_the_bound_wherever_they_are() {
         let buckets = [0; 32];
         victim.forger.say_part(&Part::Ask { salt: 1, ahead, horizon, facts: 1, buckets: &buckets });
         victim.exchange();
-        assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
+        assert_matches!(victim.refused[..], [LinkError::Malformed(_)]);
     }
     let mut victim = Victim::new(set(1, 0..3), &events(9, 1..=1), &config);
     victim.say(&Message::Settled(gaps));
-    assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
+    assert_matches!(victim.refused[..], [LinkError::Malformed(_)]);
 }
 
 /// A peer may define no more short names than a name table gives.
@@ -112,7 +114,7 @@ fn short_names_are_bounded() {
             break;
         }
     }
-    assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
+    assert_matches!(victim.refused[..], [LinkError::Malformed(_)]);
     assert!((100_000..1 << 20).contains(&most), "{most}");
 }
 

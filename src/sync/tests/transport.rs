@@ -1,5 +1,7 @@
 //! Damaged and lost frames, and forged acknowledgements.
 
+use core::assert_matches;
+
 use super::*;
 use crate::sync::Transport;
 
@@ -82,7 +84,7 @@ fn an_acknowledgement_of_what_was_not_sent_is_refused() {
         let forged =
             crate::sync::transport::forged_acknowledgement(acknowledged, 0, Some((yours.unwrap(), mine)));
         victim.take(&forged);
-        assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
+        assert_matches!(victim.refused[..], [LinkError::Malformed(_)]);
         assert_eq!(victim.replica.len(), 3);
     }
 }
@@ -182,7 +184,7 @@ fn a_message_without_end_is_refused_at_the_limit() {
             victim.forger.handle_frame(victim.now, &frame).unwrap();
         }
     }
-    assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
+    assert_matches!(victim.refused[..], [LinkError::Malformed(_)]);
     assert!(most <= 100_000 + config.max_frame + 2_000, "{most} bytes held");
 }
 

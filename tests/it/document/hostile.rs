@@ -1,5 +1,6 @@
 //! Bytes of strangers: deep, wide and damaged ones.
 
+use std::assert_matches;
 use std::borrow::Cow;
 
 use rejoin::codec::{DecodeErrorKind, Limits};
@@ -90,12 +91,12 @@ fn the_deepest_documents_fit_the_stack() {
 fn types_that_describe_no_bytes_are_refused() {
     let kind = |codes: &[u8]| event(1, &[field("a", codes), vec![1]].concat()).unwrap_err();
     assert_eq!(kind(&[DOTS, 0x1F, 1, b'x']), DecodeErrorKind::Value("a type that describes its bytes"));
-    assert!(matches!(kind(&[DOTS, 0x2F]), DecodeErrorKind::Newer(_)));
+    assert_matches!(kind(&[DOTS, 0x2F]), DecodeErrorKind::Newer(_));
     for codes in [&[][..], &[UNIT], &[DOTS], &[DOTS, RECORD], &[DOTS, UNIT, UNIT], &[DOTS, TUPLE, 9, UNIT]] {
         assert_eq!(kind(codes), DecodeErrorKind::Type);
     }
     assert_eq!(kind(&[DOTS; 5_000]), DecodeErrorKind::Limit("bytes in a type"));
-    assert!(matches!(event(1, &field(&"a".repeat(257), &[DOTS, UNIT])), Err(DecodeErrorKind::Limit(_))));
+    assert_matches!(event(1, &field(&"a".repeat(257), &[DOTS, UNIT])), Err(DecodeErrorKind::Limit(_)));
 }
 
 #[test]

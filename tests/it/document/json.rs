@@ -1,5 +1,7 @@
 //! Data without a schema.
 
+use std::assert_matches;
+
 use rejoin::document::JsonRef;
 use rejoin::observe::Update;
 use rejoin::{Causal, Document, Edit, EditError, Json};
@@ -43,8 +45,8 @@ fn a_string_becomes_a_text_and_a_watcher_sees_that() {
     b.apply(a.edit(|json| json.set("tea")).delta);
     let mut watcher = b.watch();
     b.apply(a.edit(|json| json.text().push("pot")).delta);
-    assert!(matches!(b.get(), JsonRef::MergedText(text) if *text == "teapot"));
-    assert!(matches!(watcher.poll(&b), Some(Update::Change { diff: true, .. })));
+    assert_matches!(b.get(), JsonRef::MergedText(text) if *text == "teapot");
+    assert_matches!(watcher.poll(&b), Some(Update::Change { diff: true, .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Old code against new code, and writers that disagree about a type.
 
+use std::assert_matches;
+
 use rejoin::codec::DecodeErrorKind;
 use rejoin::kernel::Handle;
 use rejoin::observe::{Entry, Update};
@@ -137,7 +139,7 @@ fn a_watcher_sees_an_entry_of_unknown_fields_come_and_go() {
             changes.extend(diff.children);
         }
     }
-    assert!(matches!(changes[..], [(0, Entry::Added(_)), (0, Entry::Removed)]), "{changes:?}");
+    assert_matches!(changes[..], [(0, Entry::Added(_)), (0, Entry::Removed)]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Last writers, their clocks, and the order of siblings.
 
+use std::assert_matches;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rejoin::causality::{ClockError, Ticks};
@@ -97,7 +98,7 @@ fn the_far_future_does_not_block_a_register() {
     let far = Stamp::new(Ticks::at_millis(FAR), IDS[1]);
     assert_eq!(clock.observe(far, FAR - clock.max_drift()), Ok(()));
     let mut clock = HybridClock::new(IDS[0]);
-    assert!(matches!(clock.observe(far, NOON), Err(ClockError::Drift { .. })));
+    assert_matches!(clock.observe(far, NOON), Err(ClockError::Drift { .. }));
     assert_eq!(clock.last(), Ticks::default());
 }
 

@@ -1,6 +1,8 @@
 //! Frames that no honest replica sends, made by changing bytes from outside. Peers that send
 //! arbitrary messages are tested beside the link, in `src/sync/tests.rs`.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use rejoin::replica::LogBounds;
 use rejoin::sync::{Config, Link, LinkError, Transport};
@@ -117,7 +119,7 @@ fn more_than_the_limits_allow_is_refused() {
         }
         None
     });
-    assert!(matches!(refused, Some(LinkError::Malformed(_))), "{refused:?}");
+    assert_matches!(refused, Some(LinkError::Malformed(_)));
     assert_eq!(small.len(), 1);
 }
 

@@ -1,6 +1,7 @@
 //! Replicas: a write that stays in the state has an event, and is in the log or found by a
 //! comparison. An undone one is neither.
 
+use std::assert_matches;
 use std::borrow::Cow;
 
 use rejoin::observe::Update;
@@ -71,7 +72,7 @@ fn watchers_read_the_state_after_a_panic_in_a_comparison() {
         // Other replicas still receive the write.
         agree(&mut shop, &mut peer);
         shop.edit_at(2, |shop| shop.visits.add(1));
-        assert!(matches!(watcher.poll(&shop), Some(Update::Change { .. })));
+        assert_matches!(watcher.poll(&shop), Some(Update::Change { .. }));
     }
     assert!(panics > 0);
 }

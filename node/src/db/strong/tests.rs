@@ -1,6 +1,8 @@
 //! The rules that make the keys linearizable. The tests play Raft: they choose which records are committed,
 //! and when each node learns of them.
 
+use std::assert_matches;
+
 use super::*;
 use crate::db::proposal::{Answer, Protocol};
 use crate::keyspace::entry::StringValue;
@@ -335,7 +337,7 @@ fn a_node_stops_at_an_entry_that_it_cannot_apply() {
         encode(&Record::Turn(Turn { epoch: 1, number: 1, delta: vec![255; 9].into(), ..Turn::default() }));
     for record in [vec![255; 9], bad_delta] {
         let mut node = Group::new().nodes.into_iter().next().unwrap();
-        assert!(matches!(node.db.apply(2, Some(&record)), Err(Error::StrongStopped(_))));
+        assert_matches!(node.db.apply(2, Some(&record)), Err(Error::StrongStopped(_)));
         assert!(node.db.apply(3, None).is_err() && node.db.submit(CLIENT, None, 0).is_err());
     }
 }

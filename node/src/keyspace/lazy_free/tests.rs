@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::config::Policy;
 use crate::keyspace::entry::pages::Granularity;
@@ -573,7 +575,7 @@ fn no_node_reads_expired_members_beneath_a_string() {
     here.allow_parts();
     here.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
     merge(&mut there, &here);
-    assert!(matches!(there.set(KEY), Err(crate::error::Error::WrongType)));
+    assert_matches!(there.set(KEY), Err(crate::error::Error::WrongType));
 }
 
 #[test]

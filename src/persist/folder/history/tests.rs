@@ -2,6 +2,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use super::{DAY, Keep, SETTINGS, former};
 use crate::persist::folder::damage::salvage;
@@ -451,7 +452,7 @@ fn the_history_of_another_type_is_refused() {
     let (disk, mut folder) = started(Keep::Everything);
     write(&disk, &mut folder, "books", 1);
     let error = folder.history::<Counter>("books").unwrap_err();
-    assert!(matches!(error, FolderError::Record { error: RecordError::OtherType, .. }), "{error}");
+    assert_matches!(error, FolderError::Record { error: RecordError::OtherType, .. });
     assert!(folder.history::<Counter>("nothing").unwrap().changes().is_empty());
 }
 

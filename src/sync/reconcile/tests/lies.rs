@@ -1,5 +1,6 @@
 //! The effects that hostile peers can and cannot have.
 
+use core::assert_matches;
 use core::cell::Cell as Counter;
 
 use super::*;
@@ -85,7 +86,7 @@ fn a_solution_with_another_sum_is_not_accepted() {
     let (_, mut answer) = answered(&states, ask);
     answer.sum ^= 1;
     let step = asking.handle(Message::Answer(answer), states[1].version());
-    assert!(matches!(step, Ok(Step::Go(Reconciling::Solving(_), Message::More))));
+    assert_matches!(step, Ok(Step::Go(Reconciling::Solving(_), Message::More)));
 }
 
 #[test]
@@ -194,7 +195,7 @@ fn horizons_and_checks_beyond_the_common_events_are_refused() {
     for horizon in states.iter().map(|state| state.version().clone()) {
         let scan = Arc::new(Scan::new(&states[1], &horizon));
         let step = Reconciling::serve(scan, &states[1], states[0].version(), Ask { horizon, ..asked().2 }, 1);
-        assert!(matches!(step, Step::Incomparable));
+        assert_matches!(step, Step::Incomparable);
     }
 }
 

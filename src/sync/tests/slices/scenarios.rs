@@ -1,5 +1,7 @@
 //! Single transfers, snapshots and settlements in slices: their steps, their bytes and their failures.
 
+use core::assert_matches;
+
 use super::*;
 
 #[test]
@@ -364,7 +366,7 @@ fn settling_visits_all_facts_only_for_events_that_came_with_a_state() {
             assert_eq!(*replica.state(), plain);
             steps
         });
-        assert!(matches!(steps, [1, 1, (30..)]), "{steps:?}");
+        assert_matches!(steps, [1, 1, (30..)]);
     }
 }
 
