@@ -293,7 +293,7 @@ impl Cluster {
 
     /// Handles the moment at which all events are on the disk.
     pub(crate) fn handle_stored(&mut self, keys: &mut Keyspace) {
-        self.finish_catching_up(keys);
+        self.finish_catching_up();
         self.answer(keys);
     }
 

@@ -210,7 +210,7 @@ impl Cluster {
 
     /// Removes the marks of a node that has caught up. It is called when the events that it has fetched
     /// are on the disk.
-    pub(super) fn finish_catching_up(&mut self, keys: &mut Keyspace) {
+    pub(super) fn finish_catching_up(&mut self) {
         if self.identity.is_joining != self.readiness.is_joining {
             self.identity.is_joining = self.readiness.is_joining;
             self.events.push_back(Event::IdentityChanged);
@@ -221,8 +221,6 @@ impl Cluster {
         info!("caught up with all members");
         self.identity.copy_writers = None;
         self.events.push_back(Event::IdentityChanged);
-        // Blocked clients may have been passed over, since they would reset a counter.
-        keys.signal_all_ready();
     }
 
     /// Returns true if events from JetStream may be here without earlier ones that it has lost, and that a member has.

@@ -350,3 +350,21 @@ fn a_node_that_was_paused_replaces_no_session_that_was_prolonged_meanwhile() {
     store.node(0).signal("-CONT");
     assert_eq!([client.answer(), client.ask("HGETALL hash")], [":1", "[seen 1 user ada]"]);
 }
+
+#[test]
+#[cfg(unix)]
+fn a_blocked_move_replaces_no_list_that_was_prolonged_meanwhile() {
+    let (store, target) = (Store::new("paused-move", &[]), "RPUSH running old; EXPIRE running 4");
+    assert_eq!(store.ask(0, &format!("MULTI; {target}; EXEC; WAIT 2 0")), "2");
+    let (deadline, mut worker) =
+        (Instant::now() + Duration::from_secs(4), common::Redis::connect(store.redis[0]));
+    worker.send("BLMOVE jobs running LEFT RIGHT 0");
+    while !store.ask(0, "INFO clients").contains("blocked_clients:1") {}
+    store.node(0).signal("-STOP");
+    // The large value keeps the two other writes from arriving together.
+    let between = "EVAL return(redis.call('set','large',string.rep('x',4e6))) 0";
+    assert_eq!(store.ask(1, &format!("RPUSH jobs new; {between}; PERSIST running")), "1");
+    sleep_until(deadline);
+    store.node(0).signal("-CONT");
+    assert_eq!([worker.answer(), worker.ask("LRANGE running 0 -1")], ["new", "[old new]"]);
+}

@@ -8,6 +8,7 @@ use super::reply::Reply;
 use crate::db::Db;
 use crate::db::blocking::Queue;
 use crate::error::Error;
+use crate::keyspace::database::Database;
 use crate::ticket::Ticket;
 
 impl Session {
@@ -49,6 +50,11 @@ impl Blocked {
     fn has_key(&self, condition: impl FnMut(&[u8]) -> bool) -> bool {
         let args = borrowed(&self.args);
         self.command.all_keys_of(&args).into_iter().flatten().any(condition)
+    }
+
+    /// Returns true if a new request of this kind would be [held](crate::cluster::catch_up). The target of a `BLMOVE` may only look expired.
+    fn must_catch_up(&self, db: &Db, database: Database) -> bool {
+        db.cluster.is_starting() || db.holds_resets() && would_reset(db, database, &borrowed(&self.args))
     }
 }
 
@@ -102,21 +108,20 @@ impl Clients {
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
         let is_gone = client.has_left || client.is_broken || client.session.is_over || db.is_stopping;
         let (session, reply) = (&mut client.session, &mut client.reply);
-        let awaits_trim = db.keys.may_delay()
-            && session.blocked.as_ref().is_some_and(|it| it.has_key(|key| db.keys.is_trimming(key)));
-        if awaits_trim {
+        let is_postponed = session.blocked.as_ref().is_some_and(|blocked| {
+            db.keys.may_delay() && blocked.has_key(|key| db.keys.is_trimming(key))
+                || blocked.must_catch_up(db, session.database)
+        });
+        if is_postponed {
             db.keys.postpone_signal(key);
         }
-        let is_due =
-            session.blocked.as_ref().is_some_and(|blocked @ Blocked { command, args, streams, .. }| {
-                let are_usable = || !db.keys.may_delay() || !blocked.has_key(|key| !db.keys.is_usable(key));
-                !is_gone
-                    && !awaits_trim
-                    && has_members(db, command, streams.as_ref(), key, taken)
-                    && are_usable()
-                    && !(command.has(Flags::AWAITS_SORTED)
-                        && would_reset(db, session.database, &borrowed(args)))
-            });
+        let is_due = session.blocked.as_ref().is_some_and(|blocked @ Blocked { command, streams, .. }| {
+            let are_usable = || !db.keys.may_delay() || !blocked.has_key(|key| !db.keys.is_usable(key));
+            !is_gone
+                && !is_postponed
+                && has_members(db, command, streams.as_ref(), key, taken)
+                && are_usable()
+        });
         let must_propose = db.is_strong() && session.blocked.as_ref().is_some_and(|it| it.command.is_write());
         if must_propose {
             // Until its answer, the client is not blocked. So no timeout can hide an item that it has popped.
