@@ -167,7 +167,7 @@ where
 
     /// Does the next step for each transfer, and one of a merge or a settling. A step of a settling grows with the
     /// increments since the last one, up to 16 slices, so it keeps pace with the writers. It also gives up
-    /// transfers and snapshots that have made no progress for 30 s, or for 5 s while others wait.
+    /// transfers and snapshots that have made no progress for 30 s, or for as little as 5 s while others wait.
     /// `now` is on the clock of the links. Store the replica and poll its links afterwards.
     pub fn work(&mut self, now: u64) {
         let changes = self.changes();

@@ -104,7 +104,7 @@ impl<T: Replicated> Open<T> {
             // The peer did not know yet that this side accepts nothing.
             Message::Events(_) | Message::Beyond if link_state.is_one_way() => {}
             Message::Events(delta) => return self.handle_events(replica, now, delta, link_state),
-            Message::Beyond if self.transfer.want(replica, link_state) => {}
+            Message::Beyond if self.transfer.want(replica, now, link_state) => {}
             Message::Beyond => self.exchange.wish(),
             Message::Transfer(message) => {
                 if self.transfer.handle(replica, message, now, link_state)? == Outcome::Refused {

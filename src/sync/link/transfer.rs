@@ -15,6 +15,8 @@ use crate::sync::{LinkError, PeerName};
 pub(super) struct Transfer {
     /// True if the peer has events beyond its log, so this side is to pull.
     is_wanted: bool,
+    /// The time at which the peer has said so.
+    offered_at: u64,
     /// True if the peer has answered that it does not use slices.
     is_refused: bool,
     /// The ids of the transfers that were requested in this conversation, by this side and by the peer.
@@ -49,7 +51,15 @@ impl Transfer {
     }
 
     /// Records that the peer has events beyond its log. Returns false if an exchange must get them.
-    pub(super) fn want<T: Replicated>(&mut self, replica: &Replica<T>, link_state: &LinkState) -> bool {
+    pub(super) fn want<T: Replicated>(
+        &mut self,
+        replica: &Replica<T>,
+        now: u64,
+        link_state: &LinkState,
+    ) -> bool {
+        if !self.is_wanted {
+            self.offered_at = now;
+        }
         self.is_wanted = !self.is_refused && partner(replica, link_state).is_some();
         self.is_wanted
     }
@@ -121,7 +131,7 @@ impl Transfer {
             link_state.reported.set_due();
             return false;
         }
-        replica.shared.transfers.make_way(peer, with.now);
+        replica.shared.transfers.make_way(peer, self.offered_at, with.now);
         match &replica.shared.transfers.incoming {
             Some(incoming) => incoming.peer == peer && !incoming.is_complete,
             None => {

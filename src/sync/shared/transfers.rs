@@ -131,10 +131,15 @@ impl Transfers {
             .any(|it| matches!(it.source, Source::Exhausted) && !it.is_done() && !is_stalled(it))
     }
 
-    /// Gives up the incoming transfer in favour of another peer's, if it is stalled.
-    pub(crate) fn make_way(&mut self, peer: PeerName, now: u64) {
-        self.incoming
-            .take_if(|incoming| incoming.peer != peer && incoming.is_idle_for(BLOCKING_TIMEOUT, now));
+    /// Gives up a stalled incoming transfer in favour of another peer, which has offered its events at a time.
+    pub(crate) fn make_way(&mut self, peer: PeerName, offered_at: u64, now: u64) {
+        self.incoming.take_if(|incoming| {
+            // After a cut of all links, that of the sender may return last.
+            let has_waited = incoming.is_complete || now >= offered_at.saturating_add(BLOCKING_TIMEOUT);
+            // It waits about as long as beginning again would take.
+            let spent = incoming.progress_at.saturating_sub(incoming.begun_at);
+            incoming.peer != peer && has_waited && incoming.is_idle_for(spent.max(BLOCKING_TIMEOUT), now)
+        });
     }
 }
 
@@ -256,6 +261,7 @@ pub(crate) struct Incoming {
     /// The keys so far and in all, as the peer has reported them, and the bytes that are staged.
     pub(crate) keys: (u64, u64),
     pub(crate) bytes: u64,
+    begun_at: u64,
     pub(crate) progress_at: u64,
 }
 
@@ -292,6 +298,7 @@ impl Incoming {
             is_complete: false,
             keys: (0, 0),
             bytes: 0,
+            begun_at: now,
             progress_at: now,
         }
     }

@@ -30,6 +30,31 @@ fn a_transfer_resumes_after_a_cut_and_a_repair_sends_the_difference() {
 }
 
 #[test]
+fn a_stalled_transfer_makes_way_once_another_peer_has_waited_and_as_long_as_it_has_run() {
+    // The milliseconds for which it has run, that of the cut, and those after which the other peer takes over.
+    for (spent, cut, expected) in [(0, 0, 5_000), (0, 10_000, 15_000), (20_000, 0, 20_000)] {
+        let mut world = World::with_keys(1_000);
+        let state = world.nodes[0].replica.state().clone();
+        world.nodes[2].replica.join(state);
+        while world.nodes[1].replica.transfers().count() == 0 {
+            world.turn();
+        }
+        for _ in 0..spent / 2_000 {
+            world.now += 2_000;
+            world.turn();
+        }
+        let stalled_at = world.now;
+        world.now += cut;
+        while world.nodes[1].replica.transfers().count() > 0 {
+            world.now += 100;
+            assert!(world.store(1) && world.store(2));
+            [(1, 2), (2, 1)].into_iter().for_each(|(from, to)| world.talk(from, to, usize::MAX));
+        }
+        assert!((world.now - stalled_at).abs_diff(expected) < 1_000, "{}", world.now - stalled_at);
+    }
+}
+
+#[test]
 fn writers_that_outrun_a_transfer_are_told_to_wait_and_a_stalled_one_is_given_up() {
     let mut world = World::with_keys(4_000);
     while world.nodes[1].replica.transfers().count() == 0 {
