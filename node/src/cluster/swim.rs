@@ -5,9 +5,13 @@
 //! that hangs, and tells a node that is down from a connection that is cut. The result never changes
 //! the [list of members](super::membership).
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, OwnedNotification, PostcardCodec, Timer};
+use foca::{
+    AccumulatingRuntime, Config, Foca, NoCustomBroadcast, OwnedNotification, PeriodicParams, PostcardCodec,
+    Timer,
+};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use serde::{Deserialize, Serialize};
@@ -53,6 +57,11 @@ impl Liveness {
             // A node that returns must learn that it was declared down.
             notify_down_members: true,
             remove_down_after: Some(Duration::from_secs(60)),
+            // A node that restarts at the end of a chain hears of the others only if it asks.
+            periodic_announce: Some(PeriodicParams {
+                frequency: Duration::from_secs(3),
+                num_members: NonZeroUsize::MIN,
+            }),
             ..Config::simple()
         };
         let foca = Foca::new(Life(id, 0), config, SmallRng::seed_from_u64(id.0), PostcardCodec);
@@ -139,6 +148,18 @@ mod tests {
                 // A restarted node has forgotten its number.
                 nodes[2] = Liveness::new(NodeId(2));
             }
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_chain_learns_of_the_other_one_after_a_restart() {
+        let (mut nodes, chain) = ([0, 1, 2].map(|id| Liveness::new(NodeId(id))), [[0, 1], [1, 2]]);
+        for restart in 0..20 {
+            assert_eq!(run(&mut nodes, &chain), [true, true], "{restart}");
+            run(&mut nodes, &chain);
+            nodes[0] = Liveness::new(NodeId(0));
+            // The probes of its neighbour come at another moment each time.
+            nodes[1].pass(Duration::from_millis(100), std::iter::empty());
         }
     }
 
