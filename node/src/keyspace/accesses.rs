@@ -15,13 +15,16 @@ use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 
 const SLOTS: usize = 8;
+/// The number of buckets in a chunk, and that of the chunks that one call adds: 1 MiB.
+const CHUNK: usize = 1_024;
+const MAX_NEW_CHUNKS: usize = 16;
 const TAG_BITS: u32 = 16;
 /// The maximum number of bonuses by which a rank is ahead of the clock.
 const MAX_BONUSES: u64 = 16;
 
 pub(super) struct Accesses {
-    /// Their number is a power of two.
-    buckets: Vec<[Cell<u64>; SLOTS]>,
+    /// The buckets. They are split a chunk at a time (linear hashing), since doubling them at once would pause the clients.
+    chunks: Vec<Box<[[Cell<u64>; SLOTS]]>>,
     hasher: RandomState,
     counts_uses: bool,
     clock: Cell<u64>,
@@ -35,7 +38,7 @@ impl Accesses {
     pub(super) fn new(counts_uses: bool) -> Self {
         let (hasher, clock, last) = Default::default();
         Accesses {
-            buckets: vec![Default::default(); 1_024],
+            chunks: vec![vec![Default::default(); CHUNK].into()],
             hasher,
             counts_uses,
             clock,
@@ -44,12 +47,17 @@ impl Accesses {
         }
     }
 
-    /// Grows the table until it has a slot for each key.
+    /// Takes a step towards a slot for each key.
     pub(super) fn reserve(&mut self, keys: usize) {
-        while self.buckets.len() * SLOTS < keys {
-            // Each key finds its slot in either half. The other copy ages, and is replaced.
-            self.buckets.extend_from_within(..);
+        let (len, wanted) = (self.chunks.len(), keys.div_ceil(CHUNK * SLOTS).next_power_of_two());
+        for at in len..wanted.min(len + MAX_NEW_CHUNKS) {
+            // Each key finds its slot in either copy. The other one ages, and is replaced.
+            self.chunks.push(self.chunks[at - at.isolate_highest_one()].clone());
         }
+    }
+
+    fn slots(&self) -> u64 {
+        (self.chunks.len() * CHUNK * SLOTS) as u64
     }
 
     /// Records a use of a key.
@@ -60,7 +68,7 @@ impl Accesses {
         }
         let now = self.clock.get() + 1;
         self.clock.set(now);
-        let bonus = if self.counts_uses { (self.buckets.len() * SLOTS) as u64 } else { 0 };
+        let bonus = if self.counts_uses { self.slots() } else { 0 };
         let (slot, rank) = self.find(hash);
         let rank = (rank.max(now) + bonus).min(now + MAX_BONUSES * bonus);
         slot.set(rank << TAG_BITS | tag_of(hash));
@@ -77,13 +85,15 @@ impl Accesses {
 
     /// Returns the number of a key's uses that still count, at most [`MAX_BONUSES`]; `None` without LFU.
     pub(super) fn frequency(&self, key: &[u8]) -> Option<u64> {
-        let bonus = (self.buckets.len() * SLOTS) as u64;
+        let bonus = self.slots();
         self.counts_uses.then(|| self.rank(key).saturating_sub(self.clock.get()).div_ceil(bonus))
     }
 
     /// Returns the slot of a key, or else the one that it would take, and the rank of the key.
     fn find(&self, hash: u64) -> (&Cell<u64>, u64) {
-        let bucket = &self.buckets[hash as usize & (self.buckets.len() - 1)];
+        let at = (hash as usize / CHUNK) & (self.chunks.len().next_power_of_two() - 1);
+        let chunk = self.chunks.get(at).unwrap_or_else(|| &self.chunks[at - at.isolate_highest_one()]);
+        let bucket = &chunk[hash as usize % CHUNK];
         match bucket.iter().find(|slot| slot.get() % (1 << TAG_BITS) == tag_of(hash)) {
             Some(slot) => (slot, slot.get() >> TAG_BITS),
             None => (bucket.iter().min().unwrap_or(&bucket[0]), 0),
@@ -93,4 +103,22 @@ impl Accesses {
 
 fn tag_of(hash: u64) -> u64 {
     hash >> (u64::BITS - TAG_BITS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_grows_in_steps_and_keeps_the_ranks() {
+        let (mut accesses, keys) = (Accesses::new(false), (0..500_u32).map(u32::to_be_bytes));
+        keys.clone().for_each(|key| accesses.touch(&key));
+        let ranks = |accesses: &Accesses| keys.clone().map(|key| accesses.rank(&key)).collect::<Vec<_>>();
+        let before = ranks(&accesses);
+        for chunks in [17, 33, 49, 64, 64] {
+            accesses.reserve(40 * CHUNK * SLOTS);
+            assert_eq!(accesses.chunks.len(), chunks);
+            assert_eq!(ranks(&accesses), before);
+        }
+    }
 }
