@@ -740,6 +740,18 @@ fn a_cache_reuses_the_memory_of_values_that_came_over_http() {
 }
 
 #[test]
+fn http_clients_reuse_the_memory_of_the_values_that_they_replace() {
+    let (data, [port, redis]) = (Data::new("replaced"), free_ports());
+    let node = start(&data, port, &["--durability", "none", "--redis", &redis.to_string()]);
+    let (mut client, page) = (Redis::connect(redis), "x".repeat(50_000));
+    (0..3_000).for_each(|n| assert_eq!(client.ask(&format!("SET {n} {page}")), "+OK"));
+    let (before, head) = (peak(&node), "Content-Type: application/octet-stream\r\n");
+    // No page becomes empty, and new ones would take 75 MB.
+    (0..1_500).for_each(|n| assert!(node.ask("PUT", &format!("/v1/keys/{}", 2 * n), head, &page).0 < 300));
+    assert!(peak(&node) < before + 35, "from {before} to {} MiB", peak(&node));
+}
+
+#[test]
 fn a_cache_takes_writes_after_its_limit_was_lowered() {
     let (data, [port, redis]) = (Data::new("lowered"), free_ports());
     let _node = start(&data, port, &["--durability", "none", "--redis", &redis.to_string()]);

@@ -26,11 +26,13 @@ pub(super) fn text_of(json: &RawValue, expires_at: u64) -> StringValue {
     }
 }
 
-/// Returns a text for the keys, on the thread of the event loop. A cache gets a copy: after an eviction, only the thread
-/// that has allocated the bytes can reuse their memory.
+/// Returns a text for the keys, on the thread of the event loop. It is a copy, since only the thread that has allocated a
+/// block can reuse it. A large one has pages of its own, whose late return matters only to a cache.
 pub(super) fn to_store(keys: &Keyspace, text: &StringValue) -> StringValue {
+    const MAX_COPIED_BYTES: usize = 1 << 20;
+
     let mut stored = text.clone();
-    if keys.is_cache() {
+    if text.bytes.len() <= MAX_COPIED_BYTES || keys.is_cache() {
         stored.bytes = text.bytes[..].into();
     }
     stored
