@@ -190,7 +190,6 @@ impl Db {
             }
         }
         let now = self.keys.now();
-        self.keys.set_subscribers(self.notified_clients());
         self.keys.changes_mut().set_memory_limit(self.memory.limit());
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
         self.check_memory();
@@ -210,6 +209,7 @@ impl Db {
         // Eviction and removals measure the log.
         self.keys.flush_log();
         self.load_shards(false);
+        self.keys.set_has_message_backlog(self.pubsub.backlog > 0);
         self.keys.set_alone(self.cluster.is_alone(&self.keys));
         self.keys.set_memory_short_at(self.memory.half_full_at());
         self.keys.work(self.cluster.uptime(), false);
@@ -221,7 +221,7 @@ impl Db {
         }
         self.evict();
         self.keys.reset_pace();
-        self.waits.wake_unready();
+        self.waits.wake_unready(&mut self.keys);
         if !self.keys.is_backlogged() {
             self.waits.wake_writers();
         }
@@ -292,7 +292,11 @@ impl Db {
             || self.strong().is_some_and(Strong::has_work)
             || self.keys.disk_error().is_none()
                 && (self.keys.has_work() || self.disk.is_saving() || is_closing);
-        if self.waits.has_work() || has_slices || self.waits.has_writers() && !self.keys.is_backlogged() {
+        if self.waits.has_work()
+            || self.pubsub.backlog > 0
+            || has_slices
+            || self.waits.has_writers() && !self.keys.is_backlogged()
+        {
             return Some(Duration::ZERO);
         }
         let at = self.disk.timeout().into_iter().chain(self.cluster.poll_timeout(outbox));

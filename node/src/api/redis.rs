@@ -186,6 +186,7 @@ impl Connections {
             let stranger = (!session.is_authenticated).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
             db.stats.connections += 1;
+            self.clients.slots.insert(session.id, slot);
             self.clients.put(Box::new(Client::new(stream, session)));
             self.unfinished.push(slot);
             if let Some(stranger) = stranger
@@ -429,6 +430,8 @@ impl Connections {
             if count.is_multiple_of(4) && db.stats.slow.begin() - begun > self.time_slice
                 || !self.update_time(db)
                 || count > 1 && db.memory.is_congested()
+                || db.pubsub.backlog > 0
+                    && (session.is_subscribed() || reader.is_next(commands::is_subscription))
                 || !session.unconfirmed.is_empty() && !reader.is_next(|args| session.shares_quorums(db, args))
             {
                 break;
@@ -511,6 +514,8 @@ impl Connections {
             if std::mem::take(&mut db.pubsub.has_gap) {
                 self.expel_all(|client| client.session.is_subscribed());
             }
+        } else {
+            commands::deliver_some(db, &mut self.clients);
         }
         self.resume_steps(db);
         self.clients.serve_blocked(db, None);
@@ -606,6 +611,7 @@ impl Connections {
                 client.stream.close();
                 _ = registry.deregister(&mut client.stream.socket);
                 client.session.forget(db);
+                self.clients.slots.remove(&client.session.id);
                 self.clients.free(slot);
                 continue;
             }

@@ -130,7 +130,8 @@ impl Db {
         if heap.has_large_writes(limit) && !heap.is_transferring && !self.keys.keeps_many_old_values() {
             allowance = u64::MAX;
         }
-        let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
+        let base = if self.pubsub.backlog > 0 { 0 } else { MAX_EVICTED };
+        let (mut room, mut visits) = (base + self.keys.pace().written, MAX_EVICTED);
         let (is_over, mut unpaid) = (excess.min(allowance) > 0, written);
         self.bound_log_of_absent(is_over);
         if is_over {

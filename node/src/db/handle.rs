@@ -8,7 +8,7 @@ use mio::Waker;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Db;
-use super::inbox::Inbox;
+use super::inbox::{Inbox, Source};
 use super::proposal::{self, Write};
 use super::request::{Operation, Progress, Request};
 use super::waits::Wake;
@@ -122,9 +122,9 @@ impl Handle {
     /// Adds the lanes of all classes to an inbox, and returns the handle of the clients. While the event
     /// loop is busy, senders wait, so that their messages do not fill the memory.
     pub(crate) fn new(db: &Db, inbox: &mut Inbox<Message>, waker: Waker) -> Self {
-        let classes = Arc::new(
-            [WIDE_LANE, WIDE_LANE, NARROW_LANE, NARROW_LANE, WIDE_LANE].map(|room| inbox.lane(room)),
-        );
+        let (wide, narrow) = ((WIDE_LANE, Source::Local), (NARROW_LANE, Source::Local));
+        let lanes = [wide, (WIDE_LANE, Source::Remote), narrow, narrow, wide];
+        let classes = Arc::new(lanes.map(|(room, source)| inbox.lane(room, source)));
         let messages = classes[Class::Clients as usize].clone();
         Handle {
             messages,

@@ -313,7 +313,12 @@ impl Db {
         let (keys, is_write) = (&mut self.keys, operation.is_write());
         let is_unready = match operation.keys() {
             Some(used) => {
-                used.iter().any(|key| !keys.merge(key) || keys.must_await_removal(Some(key), is_write))
+                if let Some(key) = used.into_iter().find(|key| !keys.prepare(key, is_write)) {
+                    self.waits.check_room(ticket)?;
+                    self.waits.parked.entry((key, is_write)).or_default().push(ticket);
+                    return Ok(true);
+                }
+                false
             }
             None if keys.must_await_removal(None, is_write) => {
                 self.waits.removals_held_until = self.cluster.uptime() + RETRY_TIME;
@@ -475,6 +480,24 @@ mod tests {
         }
         assert_eq!((iterations, write.has_run, db.keys.stats().expired), (3, true, 1));
         assert!(!db.keys.has_large_expired_value(b"key"));
+    }
+
+    #[test]
+    fn a_write_that_waits_for_a_removal_is_woken_only_at_its_end() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(b"key", &[&n.to_be_bytes()]));
+        db.keys.allow_parts();
+        db.keys.delete_lazily(b"key");
+        let mut request = Request::new([0][..].into(), Consistency::One, 1_000);
+        assert_eq!(
+            db.advance(TICKET, &mut request, Wake::Retry, &mut Write::default()),
+            Ok(Progress::Waiting)
+        );
+        let woken = [(); 3].map(|()| {
+            db.resume();
+            db.take_woken().len()
+        });
+        assert_eq!(woken, [0, 0, 1]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::cluster::quorum::{MAX_WAITING, Outcome};
 use crate::db::pubsub::Message;
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
@@ -46,6 +47,8 @@ pub(super) struct Waits {
     received: u64,
     /// The requests that wait until their keys are merged or removed. They retry in each iteration.
     pub(super) unready: Vec<Ticket>,
+    /// The same for those that know the key, by that and by whether they write. Thousands may wait for one, so only the key is checked.
+    pub(super) parked: BTreeMap<(Blob, bool), Vec<Ticket>>,
     /// The writes that wait for a transfer or a snapshot (backpressure).
     pub(super) writers: Vec<Ticket>,
     /// The large keys that are being removed for each request, and the clients that wait until all
@@ -76,8 +79,11 @@ impl Waits {
         std::mem::take(&mut self.behind).into_iter().for_each(|(ticket, _)| self.wake(ticket, Wake::Retry));
     }
 
-    pub(super) fn wake_unready(&mut self) {
-        std::mem::take(&mut self.unready).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    pub(super) fn wake_unready(&mut self, keys: &mut Keyspace) {
+        let mut ready = std::mem::take(&mut self.unready);
+        let unparked = self.parked.extract_if(.., |(key, is_write), _| keys.prepare(key, *is_write));
+        ready.extend(unparked.flat_map(|(_, tickets)| tickets));
+        ready.into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
     }
 
     pub(super) fn wake_writers(&mut self) {
@@ -103,7 +109,10 @@ impl Waits {
 
     /// Returns true if requests wait for work that takes several iterations.
     pub(super) fn need_steps(&self) -> bool {
-        !self.unready.is_empty() || !self.removing.is_empty() || !self.flushing.is_empty()
+        !(self.unready.is_empty()
+            && self.parked.is_empty()
+            && self.removing.is_empty()
+            && self.flushing.is_empty())
     }
 }
 

@@ -26,8 +26,8 @@ pub(super) struct Events {
     classes: Vec<u8>,
     /// The notifications that are not published yet.
     pub(super) pending: Vec<Notification>,
-    /// An estimate of the clients that receive each notification, on all nodes.
-    pub(super) subscribers: usize,
+    /// True while earlier ones are not delivered. Background work then adds as few as it can.
+    pub(super) has_backlog: bool,
     /// True while clients block on keys.
     has_waiters: bool,
     /// The keys that have gained members meanwhile.
@@ -35,7 +35,7 @@ pub(super) struct Events {
     /// True if any key may have.
     are_all_ready: bool,
     /// The streams that other nodes have changed in this tick, without adding entries, and the keys whose clients
-    /// were passed over because of a trim.
+    /// were passed over because of a trim, or until the node has caught up.
     postponed: BTreeSet<Blob>,
 }
 
@@ -71,8 +71,8 @@ impl Keyspace {
         self.events.classes = classes;
     }
 
-    pub(crate) fn set_subscribers(&mut self, count: usize) {
-        self.events.subscribers = count;
+    pub(crate) fn set_has_message_backlog(&mut self, has_backlog: bool) {
+        self.events.has_backlog = has_backlog;
     }
 
     pub(crate) fn has_notifications(&self) -> bool {

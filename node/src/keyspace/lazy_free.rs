@@ -49,6 +49,10 @@ const MIN_LONG_NAME_BYTES: usize = 512;
 /// The bytes of names that take as long as a member, and those that an unsettled increment counts for.
 const BYTES_PER_MEMBER: usize = 512;
 const INCREMENT_BYTES: usize = 24;
+/// The bytes of a key that take as long as a member, since the indexes compare and copy it.
+const KEY_BYTES_PER_MEMBER: usize = 64;
+/// The weight of a stream beside its members: their blocks are unpacked, and it has several maps.
+const STREAM_WEIGHT: usize = 8;
 /// The bytes of the name of a page.
 const PAGE_NAME_BYTES: usize = 16;
 /// The weight up to which a request removes a key at once, however many others it has removed. Hiding it would take as long.
@@ -154,6 +158,12 @@ impl View<'_> {
         let bytes =
             self.removed_sizes(0).sum::<usize>() + INCREMENT_BYTES * self.added().map_or(0, Added::len);
         len.max(bytes / (MAX_REMOVED_BYTES / MAX_REMOVED_MEMBERS)).clamp(1, MAX_REMOVED_MEMBERS)
+    }
+
+    /// Returns that weight together with the one of the key itself, for a removal of many keys.
+    pub(super) fn weight_with_key(self, key: &[u8]) -> usize {
+        let own = key.len() / KEY_BYTES_PER_MEMBER + self.stream_parts().map_or(0, |_| STREAM_WEIGHT);
+        (self.removal_weight() + own).min(MAX_REMOVED_MEMBERS)
     }
 
     /// Returns the number of members from an index on, or more if they have long names or many increments.
@@ -705,7 +715,7 @@ impl Keyspace {
     /// are few.
     pub(crate) fn hide_all(&mut self, database: Database) -> bool {
         let entries = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(_, entry)| entry.peek().view().removal_weight());
+        let mut sizes = entries.map(|(key, entry)| entry.peek().view().weight_with_key(key));
         if sizes.try_fold(MAX_REMOVED_MEMBERS - 1, usize::checked_sub).is_some() {
             return false;
         }
@@ -744,7 +754,7 @@ impl Keyspace {
         let extra = (flush.written.len() - flush.credited).min(4 * room + self.pace.written);
         let (mut old, mut last, credited) = (Vec::new(), None, flush.credited + extra);
         for (key, entry) in keys.take(room + extra) {
-            let size = if is_old(key) { entry.peek().view().removal_weight() } else { 0 };
+            let size = if is_old(key) { entry.peek().view().weight_with_key(key) } else { 0 };
             if size > room
                 || size == MAX_REMOVED_MEMBERS && self.is_large(key)
                 || self.hidden.contains_key(key)

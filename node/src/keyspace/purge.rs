@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::Keyspace;
-use super::entry::{Blob, NEVER, View, clear, delete};
+use super::entry::{Blob, NEVER, clear, delete};
 use super::expiry::{Permit, Slot, TOMBSTONE};
 use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS};
 
 /// The maximum number of entries that one step purges.
 const MAX_PURGED: usize = 1_000;
-/// The maximum number of notifications that the subscribers get for one step.
-const MAX_DELIVERIES: usize = 50_000;
 
 impl Keyspace {
     /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
@@ -55,11 +53,13 @@ impl Keyspace {
         let from = last.map_or(Bound::Included(&first), Bound::Excluded);
         // The time may have gone back since the round.
         let due = self.indexes[shard].due(from, permit.time.min(self.now));
-        let max_len = (MAX_DELIVERIES / self.events.subscribers.max(1)).clamp(1, MAX_PURGED);
+        let max_len =
+            if self.events.has_backlog { self.pace.to_purge.clamp(1, MAX_PURGED) } else { MAX_PURGED };
         let mut due: Vec<Slot> = due.take(max_len).cloned().collect();
         let (mut weight, mut bytes, len) = (0, 0, due.len());
         let fits = |(_, key): &&Slot| {
-            (weight, bytes) = (weight + self.view(key).map_or(0, View::removal_weight), bytes + key.len());
+            (weight, bytes) =
+                (weight + self.view(key).map_or(0, |view| view.weight_with_key(key)), bytes + key.len());
             weight < MAX_REMOVED_MEMBERS && bytes <= MAX_REMOVED_BYTES
         };
         let fit = due.iter().take_while(fits).count();

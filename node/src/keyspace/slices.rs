@@ -318,7 +318,8 @@ impl Keyspace {
         // The slices that arrive must be stored.
         let steps =
             if is_tick { 1 } else { STEPS * usize::from(self.disk_error.is_none() || self.is_merging()) };
-        for _ in 0..steps {
+        // Each key that is merged may have a notification.
+        for _ in 0..if self.events.has_backlog && self.is_merging() { 0 } else { steps } {
             let Some(shard) = self.take_turn() else { break };
             let was_merging = self.all[shard].is_merging();
             self.step(shard, uptime);
@@ -396,6 +397,11 @@ impl Keyspace {
             if self.is_merged(key) { self.rank_some(key) } else { self.merge_slice_of(key) }
         }
         true
+    }
+
+    /// Does the same. Returns true if a request need not wait for the key, nor for its removal.
+    pub(crate) fn prepare(&mut self, key: &[u8], is_write: bool) -> bool {
+        self.merge(key) && !self.must_await_removal(Some(key), is_write)
     }
 
     /// Merges a key, however long that takes. A request has waited for its keys before.

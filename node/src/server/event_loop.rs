@@ -30,7 +30,7 @@ use crate::cluster::TICK;
 use crate::cluster::replication::Outbox;
 use crate::db::Db;
 use crate::db::handle::{Alarm, Answer, Handle, Message, NARROW_LANE};
-use crate::db::inbox::Inbox;
+use crate::db::inbox::{Inbox, Source};
 use crate::db::proposal::Protocol;
 use crate::system::{clock, thread_time};
 use crate::tls::Tls;
@@ -245,7 +245,8 @@ impl EventLoop {
 
     fn end_drain(&mut self) {
         let is_drained = self.drain.as_ref().is_some_and(|(_, since)| {
-            self.clients.as_mut().is_none_or(Connections::drain)
+            self.db.pubsub.backlog == 0
+                && self.clients.as_mut().is_none_or(Connections::drain)
                 && (self.db.has_delivered() || since.elapsed() > MAX_DELIVERY)
         });
         if let Some((task, _)) = self.drain.take_if(|_| is_drained) {
@@ -292,9 +293,9 @@ impl EventLoop {
     /// clients and a slow fsync, and otherwise delay a client little.
     fn handle_messages(&mut self) {
         self.alarm.reset();
-        let mut deadline = None;
+        let (mut deadline, held) = (None, (self.db.pubsub.backlog > 0).then_some(Source::Remote));
         for _ in 0..MAX_BATCH_MESSAGES {
-            let Some(message) = self.inbox.take() else { break };
+            let Some(message) = self.inbox.take(held) else { break };
             let now = Instant::now();
             let end = *deadline.get_or_insert_with(|| {
                 now + (now - self.message_at).clamp(MIN_MESSAGE_TIME, MAX_MESSAGE_TIME)
@@ -323,7 +324,8 @@ impl EventLoop {
                 if let Ok(Some(number)) = number {
                     self.peers.all.insert(number, frames);
                 }
-                _ = answer.send(number.map(|number| Some((number?, self.inbox.lane(NARROW_LANE)))));
+                _ = answer
+                    .send(number.map(|number| Some((number?, self.inbox.lane(NARROW_LANE, Source::Remote)))));
             }
             Message::Frame { connection, frame } => self.db.handle_frame(connection, &frame),
             Message::Written => {}

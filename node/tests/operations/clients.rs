@@ -44,6 +44,27 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
 }
 
 #[test]
+fn a_flood_from_another_node_keeps_its_order_with_the_requests_of_subscribers() {
+    const COUNT: usize = 5_000;
+
+    let (data, [one, two, first, second]) = (Data::new("fan-out"), free_ports());
+    let (_there, mut writer) = with_redis(&data, one, first, &[]);
+    let (_here, mut client) = with_redis(&data, two, second, &[one]);
+    let mut subscribers = [(); 100].map(|()| common::Redis::connect(second));
+    subscribers.iter_mut().for_each(|subscriber| _ = subscriber.ask("SUBSCRIBE news"));
+    expect(&mut writer, "PUBSUB NUMSUB news", "news 100");
+    common::Redis::connect(first)
+        .ask(&format!("EVAL for\tn=1,{COUNT}\tdo\tredis.call('publish','news',n)end 0"));
+    let ([.., leaving], mut late) = (&mut subscribers, common::Redis::connect(second));
+    assert_eq!(leaving.answer(), "[message news 1]");
+    assert_eq!(client.ask("PUBLISH news last"), "100");
+    leaving.send("UNSUBSCRIBE");
+    assert_eq!([late.ask("SUBSCRIBE news"), late.ask("PING")], ["[subscribe news :1]", "[pong ]"]);
+    (2..=COUNT).for_each(|n| assert_eq!(leaving.answer(), format!("[message news {n}]")));
+    assert_eq!([leaving.answer(), leaving.answer()], ["[message news last]", "[unsubscribe news :0]"]);
+}
+
+#[test]
 fn info_counts_commands_errors_and_bytes() {
     let (data, [port, redis]) = (Data::new("info"), free_ports());
     let (_node, mut client) = with_redis(&data, port, redis, &[]);

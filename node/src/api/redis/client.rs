@@ -392,6 +392,8 @@ const MAX_SPARE_BYTES: usize = 2 << 20;
 pub(super) struct Clients {
     all: Vec<Option<Box<Client>>>,
     free: Vec<usize>,
+    /// The slot of each client, by its id.
+    pub(super) slots: BTreeMap<u64, usize>,
     /// The clients with something to send.
     pub(super) replied: Vec<usize>,
     /// The values of `CONFIG SET`.
@@ -419,6 +421,10 @@ impl Clients {
 
     pub(super) fn get(&self, slot: usize) -> Option<&Client> {
         self.all.get(slot)?.as_deref()
+    }
+
+    pub(super) fn with_id(&mut self, id: u64) -> Option<&mut Client> {
+        self.all[*self.slots.get(&id)?].as_deref_mut()
     }
 
     pub(super) fn take(&mut self, slot: usize) -> Option<Box<Client>> {

@@ -399,10 +399,7 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         [word] if word.eq_ignore_ascii_case(b"error") => true,
         _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
     };
-    let found = call
-        .clients
-        .iter_mut()
-        .find(|other| other.session.id.cast_signed() == id && other.session.is_blocked());
+    let found = call.clients.with_id(id.cast_unsigned()).filter(|other| other.session.is_blocked());
     let slot = found.map(|other| {
         if other.session.unblock(call.db).is_none() {
             // This is a `WAIT`. It gets its answer when its timeout is noticed.

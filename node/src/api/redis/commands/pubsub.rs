@@ -1,11 +1,12 @@
 //! Published messages: subscriptions, and delivery to the clients of this node and to other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 
 use super::observing::monitor_line;
-use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
+use super::{Call, Command, Flags, Outcome, find, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
 use crate::cluster::wire::{MAX_PAYLOAD_BYTES, Subscription};
@@ -13,6 +14,13 @@ use crate::db::Db;
 use crate::db::budget::{FREE_BYTES, size_of_all};
 use crate::db::pubsub::{Message, PubSub};
 use crate::keyspace::entry::Blob;
+
+/// The time for which an iteration delivers the messages that no request has caused, and more for each receiver. Each takes a
+/// system call in each iteration, so short steps for thousands would take far longer in all.
+const DELIVERY_TIME: Duration = Duration::from_millis(3);
+const TIME_PER_RECEIVER: Duration = Duration::from_micros(5);
+/// The number of messages for which an empty queue keeps room.
+const MAX_SPARE_MESSAGES: usize = 1_024;
 
 const fn subscription(name: &'static str, arity: i32, run: fn(&mut Call<'_>) -> Outcome) -> Command {
     other(name, arity, run).with(Flags::LISTENER).with(Flags::SUBSCRIPTION)
@@ -186,40 +194,75 @@ impl PubSub {
     }
 }
 
-/// Delivers the requests that monitors see, and the published messages. The client whose request is being
-/// executed is taken out of the others, so its slot and its reply come separately.
-pub(in crate::api::redis) fn deliver(
+/// Delivers the requests that monitors see, and as many messages as were queued since the last call. The client whose
+/// request is being executed is taken out of the others, so its slot and its reply come separately.
+pub(in crate::api::redis) fn deliver(db: &mut Db, clients: &mut Clients, own: Option<(usize, &mut Reply)>) {
+    let backlog = db.pubsub.backlog;
+    deliver_until(db, clients, own, |left, _| left <= backlog);
+}
+
+/// Delivers messages for some time, and leaves the others as the [backlog](PubSub::backlog). One that exists gets shorter.
+pub(in crate::api::redis) fn deliver_some(db: &mut Db, clients: &mut Clients) {
+    let (backlog, mut begun) = (db.pubsub.backlog, None);
+    deliver_until(db, clients, None, |left, receivers| {
+        let time = DELIVERY_TIME + TIME_PER_RECEIVER * receivers as u32;
+        begun.get_or_insert_with(Instant::now).elapsed() > time && (backlog == 0 || left < backlog)
+    });
+}
+
+/// Delivers messages in their order. `may_stop` gets the number of those that are left, and that of the clients with something to send.
+#[inline]
+fn deliver_until(
     db: &mut Db,
     clients: &mut Clients,
     mut own: Option<(usize, &mut Reply)>,
+    mut may_stop: impl FnMut(usize, usize) -> bool,
 ) {
-    let mut send = |slot: usize, write: &dyn Fn(&mut Reply)| match &mut own {
+    let mut send = |clients: &mut Clients, slot: usize, write: &dyn Fn(&mut Reply)| match &mut own {
         Some((own, reply)) if *own == slot => write(reply),
         _ => clients.reply(slot).into_iter().for_each(write),
     };
     while let Some((client, words)) = db.pubsub.observed.pop_front() {
         let line = monitor_line(&client, &words);
-        db.pubsub.monitors.iter().for_each(|slot| send(*slot, &|reply| reply.put(&line)));
+        db.pubsub.monitors.iter().for_each(|slot| send(clients, *slot, &|reply| reply.put(&line)));
     }
     if db.pubsub.messages.is_empty() && !db.keys.has_notifications() {
         return;
     }
-    for message in db.take_messages() {
-        for (slot, pattern) in db.pubsub.receivers(&message) {
-            send(slot, &|reply| {
-                reply.push(3 + usize::from(pattern.is_some()));
-                reply.bulk(match (message.is_shard, pattern) {
-                    (true, _) => b"smessage",
-                    (false, None) => b"message",
-                    (false, Some(_)) => b"pmessage",
-                });
-                pattern
-                    .into_iter()
-                    .chain([&message.channel, &message.text])
-                    .for_each(|bytes| reply.bulk(bytes));
-            });
+    // A script may have left millions of notifications, so each becomes a message only when another one leaves.
+    let mut notifications = db.take_notifications();
+    let pubsub = &mut db.pubsub;
+    pubsub.messages.extend(notifications.next());
+    while !may_stop(pubsub.messages.len(), clients.replied.len())
+        && let Some(message) = pubsub.messages.pop_front()
+    {
+        for (slot, pattern) in pubsub.receivers(&message) {
+            send(clients, slot, &|reply| reply.message(&message, pattern));
         }
+        pubsub.messages.extend(notifications.next());
     }
+    pubsub.messages.extend(notifications);
+    pubsub.backlog = pubsub.messages.len();
+    if pubsub.backlog == 0 {
+        pubsub.messages.shrink_to(MAX_SPARE_MESSAGES);
+    }
+}
+
+impl Reply {
+    fn message(&mut self, message: &Message, pattern: Option<&Blob>) {
+        self.push(3 + usize::from(pattern.is_some()));
+        self.bulk(match (message.is_shard, pattern) {
+            (true, _) => b"smessage",
+            (false, None) => b"message",
+            (false, Some(_)) => b"pmessage",
+        });
+        pattern.into_iter().chain([&message.channel, &message.text]).for_each(|bytes| self.bulk(bytes));
+    }
+}
+
+/// Returns true if a request may begin a subscription.
+pub(in crate::api::redis) fn is_subscription(args: &[&[u8]]) -> bool {
+    args.first().and_then(|name| find(name)).is_some_and(|command| command.has(Flags::SUBSCRIPTION))
 }
 
 impl Session {
