@@ -136,7 +136,7 @@ pub(super) struct Open {
     pub(super) ahead_since: Option<u64>,
     /// The time since the last frame.
     pub(super) silence: Duration,
-    relays: Relays,
+    pub(super) relays: Relays,
     pub(super) pauses: Pauses,
 }
 

@@ -687,7 +687,7 @@ fn a_node_lacks_old_writes_also_between_two_transfers() {
 }
 
 #[test]
-fn the_writes_of_a_node_that_gets_no_reports_do_not_stop_the_writers_that_relay_them() {
+fn a_node_that_gets_no_reports_is_paused_and_does_not_stop_the_writers_that_relay_it() {
     let ([relay, _], _) = transferring();
     let mut sides = [relay, Side::new("far", &["a"])];
     let state = sides[0].db.keys.replica(0).state().clone();
@@ -698,8 +698,11 @@ fn the_writes_of_a_node_that_gets_no_reports_do_not_stop_the_writers_that_relay_
         sides[1].db.keys.set_string(&[n], StringValue::new(&b"far"[..], NEVER));
         (0..3).for_each(|_| turn(&mut sides, &ends));
     }
-    assert!(sides[0].db.keys.has(&[9]));
+    assert!(sides[0].db.keys.has(&[9]) && sides[1].db.keys.is_backlogged());
     assert!((1..40).contains(&flood(&mut sides[0])));
+    (0..5).for_each(|_| sides[0].pass_second());
+    (0..3).for_each(|_| turn(&mut sides, &ends));
+    assert!(!sides[1].db.keys.is_backlogged(), "the receiver is stalled");
 }
 
 #[test]
