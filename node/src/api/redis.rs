@@ -430,8 +430,7 @@ impl Connections {
             if count.is_multiple_of(4) && db.stats.slow.begin() - begun > self.time_slice
                 || !self.update_time(db)
                 || count > 1 && db.memory.is_congested()
-                || db.pubsub.backlog > 0
-                    && (session.is_subscribed() || reader.is_next(commands::is_subscription))
+                || db.pubsub.backlog > 0 && session.is_subscribed()
                 || !session.unconfirmed.is_empty() && !reader.is_next(|args| session.shares_quorums(db, args))
             {
                 break;

@@ -9,7 +9,7 @@
 //! The receiver reports its steps to all peers. Each step is credit for some writes, and lengthens the log
 //! by as much. After the join the peer reads the backlog, and writers get half of what it has read. A peer
 //! that is disconnected or stalled slows nobody. Neither does a node without a connection to the receiver
-//! get reports. The node that relays its writes gives them a credit of their own, and pauses its writers beyond that.
+//! get reports, so its writes do not count against the credit of the node that relays them.
 //!
 //! A node that evicts keeps a backlog for each peer at all times. Its log is short, and a transfer would
 //! take more memory than it may have. While its eviction is behind, it also pauses the writers of its peers.
@@ -42,8 +42,6 @@ pub(super) struct Backpressure {
     next_at: u64,
     /// The monotonic time since which some peer has asked for a pause in each iteration.
     paused_since: Option<u64>,
-    /// True while the writes of the nodes that get no reports exceed their credit.
-    is_overrun: bool,
 }
 
 /// The last [`Frame::Pause`] in each direction of a connection.
@@ -131,12 +129,9 @@ impl Cluster {
         self.backpressure.backlogs.values().any(|backlog| backlog.credit > 0)
     }
 
-    /// Asks the peers to let their writers wait, or to go on unless they overrun a transfer.
+    /// Asks the peers to let their writers wait, or to go on.
     pub(crate) fn pause_peers(&mut self, is_on: bool) {
         for open in self.links.all.values_mut().filter(|open| open.has_room()) {
-            let Backpressure { backlogs, is_overrun, .. } = &self.backpressure;
-            let is_receiver = || backlogs.get(&open.peer.id).is_some_and(|backlog| backlog.steps > 0);
-            let is_on = is_on || *is_overrun && !open.relays.is_peer_meshed() && !is_receiver();
             if std::mem::replace(&mut open.pauses.sent, is_on) != is_on {
                 open.push(&Frame::Pause(is_on));
             }
@@ -155,8 +150,7 @@ impl Cluster {
     pub(super) fn apply_backpressure(&mut self, keys: &mut Keyspace) {
         // A node with JetStream finds the later writes there.
         let steps = if self.has_jetstream() { 0 } else { keys.received_steps() };
-        let (Backpressure { backlogs, reported, next_at, is_overrun, .. }, now) =
-            (&mut self.backpressure, self.uptime);
+        let (Backpressure { backlogs, reported, next_at, .. }, now) = (&mut self.backpressure, self.uptime);
         let is_due = now >= *next_at;
         if is_due {
             *next_at = now + MIN_INTERVAL;
@@ -169,7 +163,6 @@ impl Cluster {
                 backlogs.entry(open.peer.id).or_insert_with(|| Backlog::new(keys, now));
             }
         }
-        *is_overrun = false;
         if backlogs.is_empty() {
             return;
         }
@@ -183,12 +176,9 @@ impl Cluster {
             if let Some(open) = open.filter(|open| backlog.steps > 0 || open.silence < MAX_SILENCE) {
                 backlog.shorten(&open.links, end, now);
                 limit = limit.min((backlog.start() + backlog.unthrottled).saturating_add(backlog.credit));
-                *is_overrun |= backlog.unthrottled > backlog.credit.saturating_add(keys.log_bytes().1 / 5);
             }
         }
-        let extra =
-            |backlog: &Backlog| backlog.credit.saturating_add(backlog.unthrottled.min(backlog.credit));
-        keys.limit_writers(limit, backlogs.values().map(extra).max().unwrap_or(0));
+        keys.limit_writers(limit, backlogs.values().map(|backlog| backlog.credit).max().unwrap_or(0));
     }
 }
 

@@ -44,7 +44,8 @@ impl Db {
         (self.memory.heap.is_behind, self.memory.heap.is_exhausted) = (false, false);
         let Some(limit) = self.memory.limit().filter(|_| self.keys.is_cache()) else {
             self.keys.track_large_counters(None);
-            return self.hold_writers(false, false);
+            self.cluster.pause_peers(false);
+            return self.keys.hold_writers(false);
         };
         let written = std::mem::take(&mut self.memory.heap.written);
         let saved = self.disk.is_saving().then(|| self.keys.slice_bytes());
@@ -59,14 +60,9 @@ impl Db {
             || is_freeing && heap.lacks_room_for_write(limit, allocated());
         // An iteration evicts more for the writes of its own clients, but not for those of peers.
         let is_flooded = (is_freeing || keys.is_ahead_of_peers()) && heap.is_far_over(limit, allocated());
-        self.hold_writers(is_outrun, is_outrun || is_flooded || is_starved);
-    }
-
-    /// Sets whether the writers of this node wait, and those of its peers. These may ask for the same.
-    fn hold_writers(&mut self, own: bool, of_peers: bool) {
-        self.cluster.pause_peers(of_peers);
+        self.cluster.pause_peers(is_outrun || is_flooded || is_starved);
         let is_paused = self.cluster.poll_pause() && !self.is_stopping;
-        self.keys.hold_writers(own || is_paused);
+        self.keys.hold_writers(is_outrun || is_paused);
     }
 
     /// Evicts a counter that has grown for an absent member, while there is still room for its reset.

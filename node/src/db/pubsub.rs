@@ -19,6 +19,8 @@ pub(crate) struct PubSub {
     /// The number of those that an iteration has had no time for. Until they are delivered, the work that would add many more
     /// waits: frames of other nodes, merges, eviction and the purge. So do the requests of subscribers, which must follow them.
     pub(crate) backlog: usize,
+    /// The monotonic time at which the backlog began.
+    pub(crate) backlog_since: u64,
     /// True if messages were skipped. The present subscribers are disconnected then, so that they notice.
     pub(crate) has_gap: bool,
     /// The clients that receive all requests.

@@ -35,7 +35,7 @@ mod transactions;
 
 pub(super) use self::databases::with_keys;
 pub(super) use self::observing::record;
-pub(super) use self::pubsub::{deliver, deliver_some, is_subscription};
+pub(super) use self::pubsub::{deliver, deliver_some};
 pub(super) use self::scan::Cursors;
 pub(super) use self::streams::{StreamWait, awaits_new_entries, resolve_ids};
 pub(super) use self::table::{Command, Flags};

@@ -163,8 +163,7 @@ impl Reader {
 
     /// Takes the request after a complete one, if it has arrived and is wanted.
     pub(super) fn request_if(&mut self, mut is_wanted: impl FnMut(&[&[u8]]) -> bool) -> Option<Vec<Vec<u8>>> {
-        // The progress in a request that has arrived in part would be lost.
-        let at = (self.missing == 0).then_some(self.at)?;
+        let at = self.at;
         let request =
             self.request(false).ok().flatten().filter(|args| is_wanted(args)).map(|args| owned(&args));
         if request.is_none() {

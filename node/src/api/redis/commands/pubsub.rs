@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 
 use super::observing::monitor_line;
-use super::{Call, Command, Flags, Outcome, find, matches, no_subcommand, other, subcommands};
+use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
 use crate::cluster::wire::{MAX_PAYLOAD_BYTES, Subscription};
@@ -19,6 +19,8 @@ use crate::keyspace::entry::Blob;
 /// system call in each iteration, so short steps for thousands would take far longer in all.
 const DELIVERY_TIME: Duration = Duration::from_millis(3);
 const TIME_PER_RECEIVER: Duration = Duration::from_micros(5);
+/// The time after which a backlog is delivered at once. The frames of other nodes must not wait for long while clients write.
+const MAX_BACKLOG_MILLIS: u64 = 500;
 /// The number of messages for which an empty queue keeps room.
 const MAX_SPARE_MESSAGES: usize = 1_024;
 
@@ -83,6 +85,10 @@ fn subscribe(call: &mut Call<'_>, kind: &Subscriptions) -> Outcome {
     let size = size_of_all(call.args);
     if size.saturating_mul(1 + (kind.count)(call.session)) > FREE_BYTES {
         call.db.claim(|_| size)?;
+    }
+    // A new subscriber must not get earlier messages. The requests of others have waited for those.
+    if call.db.pubsub.backlog > 0 {
+        deliver_all(call.db, call.clients);
     }
     for channel in &call.args[1..] {
         let name = Blob::from(*channel);
@@ -203,11 +209,20 @@ pub(in crate::api::redis) fn deliver(db: &mut Db, clients: &mut Clients, own: Op
 
 /// Delivers messages for some time, and leaves the others as the [backlog](PubSub::backlog). One that exists gets shorter.
 pub(in crate::api::redis) fn deliver_some(db: &mut Db, clients: &mut Clients) {
-    let (backlog, mut begun) = (db.pubsub.backlog, None);
+    let (backlog, now, mut begun) = (db.pubsub.backlog, db.cluster.uptime(), None);
+    if backlog == 0 {
+        db.pubsub.backlog_since = now;
+    } else if now > db.pubsub.backlog_since + MAX_BACKLOG_MILLIS {
+        return deliver_all(db, clients);
+    }
     deliver_until(db, clients, None, |left, receivers| {
         let time = DELIVERY_TIME + TIME_PER_RECEIVER * receivers as u32;
-        begun.get_or_insert_with(Instant::now).elapsed() > time && (backlog == 0 || left < backlog)
+        (backlog == 0 || left < backlog) && begun.get_or_insert_with(Instant::now).elapsed() > time
     });
+}
+
+fn deliver_all(db: &mut Db, clients: &mut Clients) {
+    deliver_until(db, clients, None, |_, _| false);
 }
 
 /// Delivers messages in their order. `may_stop` gets the number of those that are left, and that of the clients with something to send.
@@ -258,11 +273,6 @@ impl Reply {
         });
         pattern.into_iter().chain([&message.channel, &message.text]).for_each(|bytes| self.bulk(bytes));
     }
-}
-
-/// Returns true if a request may begin a subscription.
-pub(in crate::api::redis) fn is_subscription(args: &[&[u8]]) -> bool {
-    args.first().and_then(|name| find(name)).is_some_and(|command| command.has(Flags::SUBSCRIPTION))
 }
 
 impl Session {
