@@ -8,8 +8,8 @@
 //!
 //! The receiver reports its steps to all peers. Each step is credit for some writes, and lengthens the log
 //! by as much. After the join the peer reads the backlog, and writers get half of what it has read. A peer
-//! that is disconnected or stalled slows nobody. Neither does a node without a connection to the receiver
-//! get reports, so its writes do not count against the credit of the node that relays them.
+//! that is disconnected or stalled slows nobody. A node without a connection to the receiver gets no
+//! reports. The node that relays its writes gives it as much credit, and does not count them against its own.
 //!
 //! A node that evicts keeps a backlog for each peer at all times. Its log is short, and a transfer would
 //! take more memory than it may have. While its eviction is behind, it also pauses the writers of its peers.
@@ -21,6 +21,8 @@ use rejoin::Version;
 use rejoin::sync::Link;
 
 use super::Cluster;
+use super::breaker::GRACE;
+use super::relays::Relays;
 use super::wire::Frame;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
@@ -42,6 +44,8 @@ pub(super) struct Backpressure {
     next_at: u64,
     /// The monotonic time since which some peer has asked for a pause in each iteration.
     paused_since: Option<u64>,
+    /// The weight of all writes that other nodes have sent.
+    received: u64,
 }
 
 /// The last [`Frame::Pause`] in each direction of a connection.
@@ -51,6 +55,23 @@ pub(super) struct Pauses {
     pub(super) received: bool,
 }
 
+/// The last [`Frame::Credit`] in each direction of a connection.
+#[derive(Default)]
+pub(super) struct Credit {
+    sent: u64,
+    received: u64,
+    /// The weight of this node's own writes when the received one began.
+    start: u64,
+}
+
+impl Credit {
+    pub(super) fn handle(&mut self, credit: u64, own_weight: u64) {
+        if !(1..=credit).contains(&std::mem::replace(&mut self.received, credit)) {
+            self.start = own_weight;
+        }
+    }
+}
+
 /// The writes that a peer lacks.
 struct Backlog {
     /// The versions of all shards, each time with the [position in the logs](Keyspace::log_weight). The backlog
@@ -58,6 +79,8 @@ struct Backlog {
     checkpoints: VecDeque<(Vec<Version>, u64)>,
     steps: u64,
     credit: u64,
+    /// The weight of all writes that the peer's progress has permitted.
+    granted: u64,
     /// The weight of the writes in it whose nodes get no reports.
     unthrottled: u64,
     progress_at: u64,
@@ -71,16 +94,22 @@ impl Backpressure {
                 let credit = (steps - backlog.steps).saturating_mul(keys.credit_per_step());
                 (backlog.steps, backlog.progress_at) = (steps, now);
                 backlog.credit = backlog.credit.saturating_add(credit);
+                backlog.granted = backlog.granted.saturating_add(credit);
             }
             // Another transfer has begun, which brings the earlier writes.
             _ => _ = self.backlogs.insert(peer, Backlog { steps, ..Backlog::new(keys, now) }),
         }
     }
 
-    /// Handles writes of a peer that may lack a connection to a receiver.
-    pub(super) fn handle_unthrottled(&mut self, writer: NodeId, weight: u64) {
+    /// Handles writes that a peer has sent. Unless it is meshed, it may lack a connection to a receiver.
+    pub(super) fn handle_writes(&mut self, writer: NodeId, weight: u64, is_meshed: bool) {
+        self.received += weight;
         let others = self.backlogs.iter_mut().filter(|(peer, backlog)| **peer != writer && backlog.steps > 0);
-        others.for_each(|(_, backlog)| backlog.unthrottled += weight);
+        others.filter(|_| !is_meshed).for_each(|(_, backlog)| backlog.unthrottled += weight);
+    }
+
+    pub(super) fn own_weight(&self, keys: &Keyspace) -> u64 {
+        keys.log_weight().saturating_sub(self.received)
     }
 }
 
@@ -90,6 +119,7 @@ impl Backlog {
             checkpoints: [checkpoint(keys)].into(),
             steps: 0,
             credit: 0,
+            granted: 0,
             unthrottled: 0,
             progress_at: now,
         }
@@ -112,7 +142,8 @@ impl Backlog {
         // Without credit the peer has caught up, so the timeout ends the backpressure.
         if self.start() > before && self.credit > 0 {
             self.credit = self.credit.saturating_sub((self.start() - before) / 2).min(end - self.start());
-            self.progress_at = now;
+            (self.granted, self.progress_at) =
+                (self.granted.saturating_add((self.start() - before) / 2), now);
         }
     }
 }
@@ -163,11 +194,8 @@ impl Cluster {
                 backlogs.entry(open.peer.id).or_insert_with(|| Backlog::new(keys, now));
             }
         }
-        if backlogs.is_empty() {
-            return;
-        }
         backlogs.retain(|_, backlog| now < backlog.progress_at + STALL_TIMEOUT);
-        let (end, mut limit) = (keys.log_weight(), u64::MAX);
+        let (end, mut limit, mut granted) = (keys.log_weight(), u64::MAX, 0);
         for (peer, backlog) in backlogs.iter_mut() {
             if is_due && backlog.checkpoints.back().is_some_and(|(_, last)| *last < end) {
                 backlog.checkpoints.push_back(checkpoint(keys));
@@ -176,9 +204,37 @@ impl Cluster {
             if let Some(open) = open.filter(|open| backlog.steps > 0 || open.silence < MAX_SILENCE) {
                 backlog.shorten(&open.links, end, now);
                 limit = limit.min((backlog.start() + backlog.unthrottled).saturating_add(backlog.credit));
+                granted = if backlog.credit > 0 { backlog.granted } else { granted };
             }
         }
-        keys.limit_writers(limit, backlogs.values().map(|backlog| backlog.credit).max().unwrap_or(0));
+        let extra =
+            |backlog: &Backlog| backlog.credit.saturating_add(backlog.unthrottled.min(backlog.credit));
+        let extra = backlogs.values().map(extra).max().unwrap_or(0);
+        keys.limit_writers(if granted > 0 { limit } else { limit.min(self.limit_from_relays()) }, extra);
+        if is_due {
+            self.share_credit(granted);
+        }
+    }
+
+    /// Divides the credit of a transfer among the peers that may get no reports.
+    fn share_credit(&mut self, granted: u64) {
+        let is_far = |peer: &NodeId, relays: &Relays| {
+            !relays.is_peer_meshed() && self.backpressure.backlogs.get(peer).is_none_or(|it| it.steps == 0)
+        };
+        let count = self.links.all.values().filter(|open| is_far(&open.peer.id, &open.relays)).count() as u64;
+        for open in self.links.all.values_mut().filter(|open| open.has_room()) {
+            let credit = if is_far(&open.peer.id, &open.relays) { granted.div_ceil(count) } else { 0 };
+            if std::mem::replace(&mut open.credit.sent, credit) != credit {
+                open.push(&Frame::Credit(credit));
+            }
+        }
+    }
+
+    /// Returns the weight of the log that the credit from other nodes permits.
+    fn limit_from_relays(&self) -> u64 {
+        let relays = self.links.all.values().filter(|open| open.credit.received > 0 && open.silence < GRACE);
+        let own = relays.map(|open| open.credit.start.saturating_add(open.credit.received)).min();
+        own.map_or(u64::MAX, |own| own.saturating_add(self.backpressure.received))
     }
 }
 

@@ -9,7 +9,7 @@ use rejoin::causality::Ticks;
 use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
 use rejoin::{Replica, Version};
 
-use super::backpressure::Pauses;
+use super::backpressure::{Credit, Pauses};
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
@@ -138,6 +138,7 @@ pub(super) struct Open {
     pub(super) silence: Duration,
     pub(super) relays: Relays,
     pub(super) pauses: Pauses,
+    pub(super) credit: Credit,
 }
 
 /// The versions of a shard that another node has reported.
@@ -181,6 +182,7 @@ impl Open {
             silence: Duration::ZERO,
             relays: Relays::default(),
             pauses: Pauses::default(),
+            credit: Credit::default(),
         }
     }
 
@@ -277,6 +279,7 @@ impl Cluster {
                 open.reports[shard] = Some(Report { met: Version::new(), next: version });
             }
             Frame::Steps(steps) => self.backpressure.handle_steps(keys, *id, steps, self.uptime),
+            Frame::Credit(weight) => open.credit.handle(weight, self.backpressure.own_weight(keys)),
             Frame::Pause(is_on) => open.pauses.received = is_on,
             Frame::Ping(sent) => open.push(&Frame::Pong(sent, self.expiry.system_clock(self.uptime))),
             // Later times cannot be written.
@@ -362,9 +365,8 @@ impl Cluster {
         keys.review(root);
         if root != CLUSTER && *keys.replica(root).version() != before {
             keys.merged(root, &before);
-            if !open.relays.is_peer_meshed() {
-                self.backpressure.handle_unthrottled(open.peer.id, keys.log_weight().saturating_sub(weight));
-            }
+            let weight = keys.log_weight().saturating_sub(weight);
+            self.backpressure.handle_writes(open.peer.id, weight, open.relays.is_peer_meshed());
         }
         if let Err(error) = handled {
             tracing::warn!(peer = %open.peer.name, "a frame was refused: {error}");

@@ -22,6 +22,7 @@ const QUESTION: u8 = 0xfe;
 const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
 const PAUSE: u8 = 0xf1;
+const CREDIT: u8 = 0xf2;
 
 /// The maximum number of a client's bytes in one broadcast. Other frames pass between two of them.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 60_000;
@@ -39,6 +40,8 @@ pub(crate) enum Frame<'a> {
     Ping(u64),
     /// The progress of the transfer that the sender receives: see [`backpressure`](super::backpressure).
     Steps(u64),
+    /// The weight of all writes that the transfer of a node behind the sender has permitted; 0 at its end.
+    Credit(u64),
     /// True while the sender is short of memory, and asks the writers to wait.
     Pause(bool),
     /// The reply to a `Ping`: its time, and the system clock.
@@ -129,6 +132,7 @@ impl<'a> Frame<'a> {
             Frame::Probe(probe) => tagged(PROBE, probe.encode()),
             Frame::FirstReport(report) => tagged(FIRST_REPORT, fields(report).encode()),
             Frame::Steps(steps) => tagged(STEPS, steps.encode()),
+            Frame::Credit(weight) => tagged(CREDIT, weight.encode()),
             Frame::Pause(is_on) => tagged(PAUSE, is_on.encode()),
             Frame::Ping(sent) => tagged(PING, sent.encode()),
             Frame::Pong(sent, time) => tagged(PONG, (*sent, *time).encode()),
@@ -154,7 +158,8 @@ impl<'a> Frame<'a> {
         Some(match tag {
             SUBSCRIBERS => Frame::Subscribers(Codec::decode(content).ok()?),
             PAUSE => Frame::Pause(Codec::decode(content).ok()?),
-            ..MESHED => Frame::Link(tag, content),
+            CREDIT => Frame::Credit(Codec::decode(content).ok()?),
+            ..SUBSCRIBERS => Frame::Link(tag, content),
             MESHED => Frame::Meshed(Codec::decode(content).ok()?),
             STEPS => Frame::Steps(Codec::decode(content).ok()?),
             PROBE => Frame::Probe(Codec::decode(content).ok()?),

@@ -687,22 +687,27 @@ fn a_node_lacks_old_writes_also_between_two_transfers() {
 }
 
 #[test]
-fn a_node_that_gets_no_reports_is_paused_and_does_not_stop_the_writers_that_relay_it() {
-    let ([relay, _], _) = transferring();
-    let mut sides = [relay, Side::new("far", &["a"])];
-    let state = sides[0].db.keys.replica(0).state().clone();
-    sides[1].db.keys.replica_mut(0).join(state);
-    let ends = ends(&mut sides);
-    (0..10).for_each(|_| turn(&mut sides, &ends));
-    for n in 0..10 {
-        sides[1].db.keys.set_string(&[n], StringValue::new(&b"far"[..], NEVER));
-        (0..3).for_each(|_| turn(&mut sides, &ends));
-    }
-    assert!(sides[0].db.keys.has(&[9]) && sides[1].db.keys.is_backlogged());
-    assert!((1..40).contains(&flood(&mut sides[0])));
-    (0..5).for_each(|_| sides[0].pass_second());
-    (0..3).for_each(|_| turn(&mut sides, &ends));
-    assert!(!sides[1].db.keys.is_backlogged(), "the receiver is stalled");
+fn a_node_that_gets_no_reports_gets_credit_and_does_not_stop_the_writers_that_relay_it() {
+    let ([relay, new], old) = transferring();
+    let mut sides = [new, relay, Side::new("far", &["a"])];
+    let state = sides[1].db.keys.replica(0).state().clone();
+    sides[2].db.keys.replica_mut(0).join(state);
+    let edges = [[old[1], old[0]], ends(sides.last_chunk_mut().unwrap())];
+    let pass = |sides: &mut [Side; 3], edge: usize, turns| {
+        (0..turns).for_each(|_| turn(sides[edge..].first_chunk_mut().unwrap(), &edges[edge]));
+    };
+    pass(&mut sides, 0, 2);
+    pass(&mut sides, 1, 10);
+    assert!((1..40).contains(&flood(&mut sides[2])));
+    pass(&mut sides, 1, 10);
+    assert_eq!(flood(&mut sides[2]), 0, "the relay's confirmation is no credit");
+    assert!((1..40).contains(&flood(&mut sides[1])));
+    pass(&mut sides, 0, 5);
+    pass(&mut sides, 1, 2);
+    assert!((1..40).contains(&flood(&mut sides[2])), "the receiver's progress is");
+    (0..5).for_each(|_| sides[1].pass_second());
+    pass(&mut sides, 1, 3);
+    assert_eq!(flood(&mut sides[2]), 40, "the receiver is stalled");
 }
 
 #[test]
