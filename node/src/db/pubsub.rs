@@ -46,6 +46,11 @@ impl Db {
         self.pubsub.messages.extend(notifications.chain([message]));
     }
 
+    /// Returns the number of messages and notifications since the last delivery.
+    pub(crate) fn new_messages(&self) -> usize {
+        self.pubsub.messages.len() - self.pubsub.backlog + self.keys.notified_keys().len()
+    }
+
     /// Takes the pending keyspace notifications, as messages.
     pub(crate) fn take_notifications(&mut self) -> impl Iterator<Item = Message> + use<> {
         // Those of a draft go into the log, as its messages do.

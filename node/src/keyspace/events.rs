@@ -80,7 +80,7 @@ impl Keyspace {
     }
 
     /// Returns the key of each notification that is not published yet.
-    pub(crate) fn notified_keys(&self) -> impl Iterator<Item = &Blob> {
+    pub(crate) fn notified_keys(&self) -> impl ExactSizeIterator<Item = &Blob> {
         self.events.pending.iter().map(|notification| &notification.key)
     }
 

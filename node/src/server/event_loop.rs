@@ -37,6 +37,8 @@ use crate::tls::Tls;
 
 /// The maximum number of messages that one iteration handles before its fsync.
 const MAX_BATCH_MESSAGES: usize = 1_024;
+/// The number of messages for subscribers after which it handles no further one. Each may have hundreds.
+const MAX_NEW_MESSAGES: usize = 512;
 /// The bounds of the time after which an iteration leaves the remaining messages to the next one.
 const MIN_MESSAGE_TIME: Duration = Duration::from_millis(2);
 const MAX_MESSAGE_TIME: Duration = Duration::from_millis(10);
@@ -304,7 +306,7 @@ impl EventLoop {
             self.set_time(now);
             self.handle_message(message);
             self.message_at = Instant::now();
-            if self.message_at > end {
+            if self.message_at > end || self.db.new_messages() >= MAX_NEW_MESSAGES {
                 break;
             }
         }
