@@ -761,6 +761,25 @@ def replication():
         server.stop()
 
 
+def repair():
+    """Measures the memory of a node that has missed a write to each key."""
+    servers, count = cluster(), 400_000 // SCALE
+    writer, last = servers[0], servers[2]
+    fill = lambda: load(writer.port, (("SET", f"key:{n}", random.randbytes(1_000)) for n in range(count)))
+    fill()
+    settled(servers)
+    last.stop(clean=False)
+    fill()
+    last.start()
+    settled(servers)
+    # This waits until all keys are merged.
+    Client(last.port).ask("DBSIZE")
+    rows["repair"] = last.peak() / last.memory()
+    say(f"A repair of {count:,} values of 1 kB: at most {last.peak() / 1e6:.0f} MB, and {last.memory() / 1e6:.0f} MB afterwards")
+    for server in servers:
+        server.stop()
+
+
 LEVELS = ("one", "quorum", "all", "strong")
 
 
@@ -897,4 +916,4 @@ def main(parts, draw):
 
 
 if __name__ == "__main__":
-    main([rates, shapes, bulk, types, scripts, memory, disk, three, working_set, http, eviction, storage, counter, large, replication, consistency], pictures)
+    main([rates, shapes, bulk, types, scripts, memory, disk, three, working_set, http, eviction, storage, counter, large, replication, repair, consistency], pictures)

@@ -3,6 +3,7 @@
 //! ```text
 //! capture    the state at one version, slice by slice, while the replica goes on writing
 //! join       the slices of a peer: staged, joined at once, and then merged range by range
+//! spill      staged slices that wait on a disk
 //! settling   a horizon that has advanced, and the facts that are still to be settled
 //! unsettled  an index of their places; after a join or a recovery, one settling visits all facts instead
 //! ```
@@ -12,6 +13,7 @@
 
 mod capture;
 mod join;
+mod spill;
 mod unsettled;
 
 use alloc::borrow::ToOwned;
@@ -22,6 +24,7 @@ pub(crate) use self::capture::Capture;
 #[cfg(feature = "sync")]
 pub(crate) use self::join::Comparison;
 pub(crate) use self::join::{Merge, Staged};
+pub(crate) use self::spill::Spilled;
 pub(crate) use self::unsettled::Unsettled;
 use crate::causality::{Dot, Names, Version};
 use crate::codec::digest::mix;
@@ -45,6 +48,8 @@ pub struct Slice {
     /// An encoded state with the facts. It is empty if there are none, except in the first slice. A
     /// sender shares it with its link, and a receiver with its next record.
     pub(crate) facts: Arc<Vec<u8>>,
+    /// The same bytes instead, once a recovery has [spilled](spill) them.
+    pub(crate) spilled: Option<Arc<dyn Spilled>>,
     /// The end of its range, which begins where the last one has ended. A slice without a range has
     /// facts that the sender has killed ahead of its cursor.
     pub(crate) end: Option<Path>,
@@ -71,7 +76,7 @@ impl Slice {
 
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (end, omitted, len) = (Option::read(input)?, Option::read(input)?, input.number()?);
-        Ok(Slice { facts: Arc::new(input.bytes(len)?), end, omitted })
+        Ok(Slice { facts: Arc::new(input.bytes(len)?), spilled: None, end, omitted })
     }
 
     /// Decodes a slice of a [`Snapshot`](crate::sync::Snapshot).

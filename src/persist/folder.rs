@@ -19,6 +19,7 @@ mod history;
 mod names;
 mod open;
 mod snapshot;
+mod spill;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +43,7 @@ pub use self::history::Keep;
 use self::history::Past;
 pub use self::open::PartialRecovery;
 use self::snapshot::Saving;
+use self::spill::LoggedSlice;
 use crate::persist::Record;
 use crate::replica::{LogBounds, Mark, Replica, Replicated};
 
@@ -215,6 +217,8 @@ struct Root {
     is_due: bool,
     /// True if the replica uses slices. Its due snapshot is then in [`Folder::due`].
     uses_slices: bool,
+    /// The staged slices in its records that it may spill once they are durable.
+    slices: Vec<LoggedSlice>,
 }
 
 /// The default of [`Folder::least`].
@@ -339,6 +343,7 @@ impl Folder {
     ) -> Result<Mark, FolderError> {
         let before = self.mark_of(name, replica)?;
         self.roots.get_mut(name).into_iter().for_each(|root| root.uses_slices = replica.slicer.is_some());
+        self.spill(name, replica);
         self.rotate(name)?;
         let grown = self.grown;
         let has_changes = replica.has_changes_since(before);

@@ -53,6 +53,8 @@ pub struct Record {
     /// True if the record has the whole state, so that earlier ones are no longer needed. Delete
     /// those, and write none of them any more.
     pub is_whole: bool,
+    /// The staged slices that may be spilled: the numbers of their jumps, and their facts in the bytes.
+    pub(crate) slices: Vec<(u64, Range<usize>)>,
 }
 
 impl<D: Replicated> Replica<D> {
@@ -131,18 +133,20 @@ impl<D: Replicated> Replica<D> {
             horizon.write(&mut out);
             settled = out.finish();
         }
-        let (mut bytes, mut from) = (self.begin_record(&mut series), before.moment.deltas);
+        let (mut bytes, mut from, mut slices) =
+            (self.begin_record(&mut series), before.moment.deltas, Vec::new());
         self.put_names(&mut series, &mut bytes);
         for completion in &completions[known..] {
             self.put_events(from..completion.deltas, &mut series, &mut bytes);
             bytes.push(match completion.kind {
                 Unlogged::Rest => COMPLETION,
                 Unlogged::Base => BASE,
-                Unlogged::Slice(_) => SLICE,
+                Unlogged::Slice { .. } => SLICE,
                 Unlogged::Join => JOIN,
             });
             append(&mut bytes, &completion.bytes);
-            if let Unlogged::Slice(facts) = &completion.kind {
+            if let Unlogged::Slice { facts, may_spill } = &completion.kind {
+                slices.extend(may_spill.then(|| (completion.jump, bytes.len()..bytes.len() + facts.len())));
                 append(&mut bytes, facts);
             }
             // The reader does not continue from the events before a completion either.
@@ -153,7 +157,7 @@ impl<D: Replicated> Replica<D> {
         self.put_events(from..moment.deltas, &mut series, &mut bytes);
         bytes.extend_from_slice(&settled);
         debug_assert_eq!(series.names as usize, self.name_table().len(), "all names are in the record");
-        Some(Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false })
+        Some(Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false, slices })
     }
 
     /// Returns the whole replica as a record that replaces all earlier ones: its identity, and its
@@ -194,7 +198,13 @@ impl<D: Replicated> Replica<D> {
         self.flush_log();
         let mut series = Series::anew(records.max(self.durable.issued), None);
         let bytes = self.begin_record(&mut series);
-        Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false }
+        Record {
+            number: series.records,
+            bytes,
+            mark: self.mark_after(series),
+            is_whole: false,
+            slices: Vec::new(),
+        }
     }
 
     /// Returns the beginning of a record.

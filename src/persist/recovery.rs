@@ -1,5 +1,6 @@
 //! Recovery: a replica from the records that [`record`](super::record) writes.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -14,7 +15,7 @@ use crate::replica::durability::Series;
 use crate::replica::identity::Identity;
 use crate::replica::log::Log;
 use crate::replica::{Portable, PortableDelta, Replica, Replicated};
-use crate::slices::{Base, Slice};
+use crate::slices::{Base, Slice, Spilled};
 use crate::sync::message::{self, Message};
 
 /// Builds a replica from its [records](Replica::unstored).
@@ -36,6 +37,8 @@ pub struct Recovery<D: Replicated> {
     limits: Limits,
     /// The slices of a peer's state that are not joined yet.
     pub(crate) staged: Option<(Base, Vec<Slice>)>,
+    /// For those of the last record, their indexes and the positions of their facts in it.
+    last_slices: Vec<(usize, usize)>,
     /// The horizon that the state is still to be settled to; `None` if it is settled at each record.
     late_horizon: Option<Version>,
     /// The number of events since the state was settled.
@@ -84,6 +87,7 @@ impl<D: Replicated> Default for Recovery<D> {
             names: Directory::default(),
             limits: Limits::default(),
             staged: None,
+            last_slices: Vec::new(),
             late_horizon: None,
             unsettled_events: 0,
         }
@@ -142,6 +146,20 @@ impl<D: Replicated> Recovery<D> {
     /// Adds a later slice of the snapshot whose first one was in the last record.
     pub(crate) fn add_slice(&mut self, facts: &[u8]) -> Result<(), RecordError> {
         Ok(self.state.add_slice(facts)?)
+    }
+
+    /// Spills the staged slices of the last record. `spilled` gets the position of their facts in it.
+    pub(crate) fn spill(&mut self, spilled: impl Fn(usize, &[u8]) -> Option<Arc<dyn Spilled>>) {
+        for (index, at) in self.last_slices.drain(..) {
+            // An empty state needs the memory for these facts anyway.
+            if let Some(slice) = self.staged.as_mut().and_then(|(_, slices)| slices.get_mut(index))
+                && slice.is_worth_spilling()
+                && !self.state.version().is_empty()
+                && let Some(facts) = spilled(at, &slice.facts)
+            {
+                (slice.facts, slice.spilled) = (Arc::default(), Some(facts));
+            }
+        }
     }
 
     /// Applies a decoded record.
@@ -252,6 +270,7 @@ impl<D: Replicated> Recovery<D> {
     /// there.
     fn read(&mut self, record: &[u8], limits: &Limits) -> Result<Decoded<D>, RecordError> {
         let (mut series, mut parts) = (self.series, Vec::new());
+        self.last_slices.clear();
         let mut head = Input::of(record, limits);
         // No replica writes so many records, and there must be numbers for later ones.
         let number: u64 = head.number()?;
@@ -299,14 +318,17 @@ impl<D: Replicated> Recovery<D> {
                     series.last = None;
                     let base =
                         Base { version: Version::read(&mut input)?, horizon: Version::read(&mut input)? };
-                    self.staged = Some((base, Vec::new()));
+                    (self.staged, self.last_slices) = (Some((base, Vec::new())), Vec::new());
                 }
                 SLICE => {
                     series.last = None;
                     let (number, slice): (usize, _) = (input.number()?, Slice::read(&mut input)?);
                     // A record may repeat slices.
-                    let next = self.staged.iter_mut().find(|(_, slices)| number == slices.len() + 1);
-                    next.into_iter().zip([slice]).for_each(|((_, slices), slice)| slices.push(slice));
+                    if let Some((_, slices)) = self.staged.as_mut().filter(|(_, all)| number == all.len() + 1)
+                    {
+                        self.last_slices.push((slices.len(), input.position() - slice.facts.len()));
+                        slices.push(slice);
+                    }
                 }
                 JOIN => {
                     series.last = None;

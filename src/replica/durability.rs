@@ -75,7 +75,7 @@ pub(crate) enum Unlogged {
     /// The version for which a peer was asked for slices.
     Base,
     /// One of those, with its facts. They follow the other bytes, and are shared with the staged slice.
-    Slice(Arc<Vec<u8>>),
+    Slice { facts: Arc<Vec<u8>>, may_spill: bool },
     /// Their join.
     Join,
 }

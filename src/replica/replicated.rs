@@ -126,10 +126,12 @@ impl<S: Columns + 'static> Portable for Causal<S> {
         // The sender has left out the facts that were combined here at that time.
         self.settle(&base.horizon);
         let mut staged = Staged::new(base);
-        slices.into_iter().try_for_each(|slice| staged.add(slice, false))?;
+        slices.into_iter().try_for_each(|slice| staged.add(slice, false, None))?;
         let mut merge = staged.is_complete().then(|| staged.join(self).ok()).flatten().ok_or(NO_SLICES)?;
         while !merge.is_done() {
-            merge.step(self, 0, usize::MAX / 2, None);
+            if let Some(at) = merge.next_part(self) {
+                merge.step(self, at, usize::MAX / 2, None);
+            }
         }
         merge.settlement(self).into_iter().for_each(|mut settlement| _ = settlement.step(self, usize::MAX));
         Ok(())

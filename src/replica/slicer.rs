@@ -9,6 +9,7 @@
 //!
 //! A capture waits for nothing once it has begun, so two replicas that send to each other both finish.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use core::any::Any;
@@ -16,7 +17,7 @@ use core::any::Any;
 use crate::causality::{Dot, Version};
 use crate::codec::{Codec, Columns, Element};
 use crate::kernel::{Causal, Change, Delta, DotMap, Root};
-use crate::slices::{Base, Capture, Merge, Settlement, Slice, Staged, Unsettled};
+use crate::slices::{Base, Capture, Merge, Settlement, Slice, Spilled, Staged, Unsettled};
 
 /// The backlog of a capture, in slices, from which on writers should wait.
 const MAX_BACKLOG_SLICES: usize = 128;
@@ -95,6 +96,9 @@ pub(crate) trait Slicer<T: Root>: Any + Send + Sync {
 
     fn is_staging(&self) -> bool;
 
+    /// Drops the staged slice of a jump from the memory.
+    fn spill(&mut self, jump: u64, facts: Arc<dyn Spilled>);
+
     /// Begins a capture for a receiver.
     fn capture(&mut self, state: &T, base: &Base) -> Option<Claim>;
 
@@ -105,6 +109,8 @@ pub(crate) trait Slicer<T: Root>: Any + Send + Sync {
 pub(crate) struct Slices<K, S> {
     /// The cost of a step.
     pub(crate) budget: usize,
+    /// True if staged slices are not spilled.
+    pub(crate) stages_in_memory: bool,
     captures: Vec<Running<DotMap<K, S>>>,
     pub(crate) staged: Option<Claimed<Staged<DotMap<K, S>>>>,
     /// The slices of transfers that were given up. Freeing gigabytes takes many steps.
@@ -117,7 +123,7 @@ pub(crate) struct Slices<K, S> {
     /// The keys that other replicas have changed, and that are completely merged.
     pub(crate) merged_keys: Vec<K>,
     /// Those that still have parts to merge.
-    unfinished_keys: Vec<K>,
+    unfinished_keys: BTreeSet<K>,
     /// The keys for which a delta waits.
     requested_keys: Vec<K>,
 }
@@ -138,6 +144,7 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
         let (captures, staged, abandoned, merged_keys, unfinished_keys, requested_keys) = Default::default();
         Slices {
             budget,
+            stages_in_memory: false,
             captures,
             staged,
             abandoned,
@@ -193,14 +200,14 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
 
     pub(crate) fn finish_merge(&mut self, state: &mut Causal<DotMap<K, S>>) {
         while self.merge.is_some() {
-            self.merge_part(state, 0);
+            self.merge_next(state);
         }
     }
 
-    /// Merges a part for which a delta waits, or else the first one.
+    /// Merges a part for which a delta waits, or else the [next one](Merge::next_part).
     pub(crate) fn merge_next(&mut self, state: &mut Causal<DotMap<K, S>>) {
-        let at = self.requested_part().unwrap_or(0);
-        self.merge_part(state, at);
+        let at = self.requested_part().or_else(|| self.merge.as_mut()?.next_part(state));
+        at.into_iter().for_each(|at| self.merge_part(state, at));
     }
 
     fn requested_part(&mut self) -> Option<usize> {
@@ -215,17 +222,16 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
     /// Merges a part of the state that was joined, or the beginning of that part.
     pub(crate) fn merge_part(&mut self, state: &mut Causal<DotMap<K, S>>, at: usize) {
         let Some(merge) = &mut self.merge else { return };
-        let mut encoded = Vec::new();
+        let (mut encoded, bounds) = (Vec::new(), merge.bounds(at));
         merge.step(state, at, self.budget, Some(&mut encoded));
         let mut keys: Vec<K> = encoded.iter().filter_map(|key| K::decode(key).ok()).collect();
+        // The keys that were new here come last.
+        keys.sort();
         // Only the keys at the ends of the range can have facts in other parts.
         let ends = [keys.pop(), (!keys.is_empty()).then(|| keys.remove(0))];
-        for key in ends.into_iter().flatten() {
-            if !self.unfinished_keys.contains(&key) {
-                self.unfinished_keys.push(key);
-            }
-        }
-        self.merged_keys.extend(self.unfinished_keys.extract_if(.., |key| merge.part_of(key).is_none()));
+        self.unfinished_keys.extend(ends.iter().flatten().cloned());
+        let finished = bounds.into_iter().chain(ends).flatten().filter(|key| merge.part_of(key).is_none());
+        self.merged_keys.extend(finished.filter(|key| self.unfinished_keys.remove(key)));
         self.merged_keys.append(&mut keys);
         if merge.is_done() {
             self.settlement = merge.settlement(state);
@@ -322,6 +328,12 @@ where
 
     fn is_staging(&self) -> bool {
         self.staged.as_ref().is_some_and(|(claim, _)| claim.strong_count() > 0)
+    }
+
+    fn spill(&mut self, jump: u64, facts: Arc<dyn Spilled>) {
+        if let Some((_, staged)) = &mut self.staged {
+            staged.spill(jump, facts);
+        }
     }
 
     fn capture(&mut self, state: &Causal<DotMap<K, S>>, base: &Base) -> Option<Claim> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::persist::folder::disk::Disk;
 use crate::persist::folder::{Durability, Folder, FolderError};
+use crate::slices::Spilled;
 
 /// A disk in memory that loses unsynced bytes in a crash, and fails on request. With it, programs
 /// test how they use a [`Folder`](crate::Folder). Clones are the same disk.
@@ -197,7 +198,18 @@ impl Disk for SimulatedDisk {
         self.step()?.files.remove(name).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
+    fn spilled(&self, name: &str, at: u64, bytes: &[u8]) -> Option<Arc<dyn Spilled>> {
+        // The copy stands for an open file, which can still be read after its removal.
+        Some(Arc::new(self.read_at(name, at, bytes.len() as u64).ok()?))
+    }
+
     fn now(&self) -> u64 {
         self.lock().now
+    }
+}
+
+impl Spilled for Vec<u8> {
+    fn read(&self) -> Option<Vec<u8>> {
+        Some(self.clone())
     }
 }

@@ -102,7 +102,7 @@ impl<S: Columns> Capture<S> {
         // A sweep saves facts that it may leave alive.
         omitted.sort_unstable();
         omitted.dedup();
-        (Slice { facts: self.encode(facts), end: Some(end), omitted: None }, omitted)
+        (Slice { facts: self.encode(facts), end: Some(end), ..Slice::default() }, omitted)
     }
 
     /// Frees a slice of the saved facts of a capture that was given up. Returns true if none is left.

@@ -8,13 +8,13 @@
 //!
 //! A range must be merged before it is read or written. Then readers see the whole join or none of it.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Base, Omitted, Settlement, Slice, add, copy, decode, end_within, hash, remove};
-use crate::causality::Version;
-use crate::codec::range::{Changing, Copying, Path, Range, Rule};
+use super::{Base, Omitted, Settlement, Slice, Spilled, add, copy, decode, end_within, hash, remove};
+use crate::causality::{Dot, Version};
+use crate::codec::range::{Changing, Copying, FACT_COST, Path, Range, Rule};
 use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element};
 use crate::kernel::{Causal, DotMap, Full};
 
@@ -35,6 +35,8 @@ pub(crate) struct Staged<S> {
     /// The sender's context, with the facts that have no range yet; `None` before the first slice.
     theirs: Option<Causal<S>>,
     parts: Vec<Part<S>>,
+    /// The indexes of those that will be spilled, by the numbers of their jumps.
+    unspilled: BTreeMap<u64, usize>,
     /// The end of the last range.
     cursor: Path,
     is_complete: bool,
@@ -44,12 +46,15 @@ pub(crate) struct Staged<S> {
 struct Part<S> {
     from: Path,
     to: Path,
-    /// Its facts, in one of the two forms.
+    /// Its facts, in one of the three forms.
     encoded: Arc<Vec<u8>>,
+    spilled: Option<Arc<dyn Spilled>>,
     decoded: S,
     /// The length of the slices that the decoded facts have come from.
     decoded_bytes: usize,
     omitted: Option<Version>,
+    /// The cost of copying its facts, as a measure of their memory, if it also removes some.
+    weight: usize,
     /// True if both sides had the same facts here when they were compared.
     is_equal: bool,
 }
@@ -78,7 +83,8 @@ pub(crate) struct Comparison {
 
 impl<S: Columns> Staged<S> {
     pub(crate) fn new(base: Base) -> Self {
-        Staged { base, theirs: None, parts: Vec::new(), cursor: Path::new(), is_complete: false }
+        let (parts, unspilled, cursor) = Default::default();
+        Staged { base, theirs: None, parts, unspilled, cursor, is_complete: false }
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -122,13 +128,17 @@ impl<S: Columns> Staged<S> {
         is_done
     }
 
-    /// Adds the next slice. Its facts are decoded now, because nothing may fail after the join.
-    pub(crate) fn add(&mut self, slice: Slice, is_equal: bool) -> Result<(), DecodeError> {
-        if self.is_complete || self.theirs.is_none() && slice.facts.is_empty() {
-            return Err(DecodeError { at: 0, kind: DecodeErrorKind::Value("the next slice") });
+    /// Adds the next slice. Its facts are decoded now, because nothing may fail after the join. One that
+    /// will be [spilled](Self::spill) has the number of its jump.
+    pub(crate) fn add(&mut self, slice: Slice, is_equal: bool, jump: Option<u64>) -> Result<(), DecodeError> {
+        let refusal = |expected| DecodeError { at: 0, kind: DecodeErrorKind::Value(expected) };
+        let read = slice.spilled.as_ref().map(|it| it.read().ok_or_else(|| refusal("a readable slice")));
+        let read = read.transpose()?;
+        let facts = read.as_ref().unwrap_or(&slice.facts);
+        if self.is_complete || self.theirs.is_none() && facts.is_empty() {
+            return Err(refusal("the next slice"));
         }
-        let decoded =
-            (!slice.facts.is_empty()).then(|| decode(&slice.facts, self.theirs.as_ref())).transpose()?;
+        let decoded = (!facts.is_empty()).then(|| decode(facts, self.theirs.as_ref())).transpose()?;
         self.is_complete = slice.is_last();
         match (slice.end, &mut self.theirs) {
             (Some(to), theirs) => {
@@ -136,18 +146,28 @@ impl<S: Columns> Staged<S> {
                     *theirs = decoded.as_ref().map(|first| first.with_store(S::default()));
                 }
                 let from = core::mem::replace(&mut self.cursor, to.clone());
+                let weight = slice.omitted.as_ref().and(decoded.as_ref()).map_or(0, |facts| {
+                    let mut all = |_, _| true;
+                    let mut walk = Copying::new(facts.names(), usize::MAX, &mut all);
+                    facts.copy_range(Range::ALL, &mut walk);
+                    walk.cost
+                });
+                self.unspilled.extend(jump.map(|jump| (jump, self.parts.len())));
                 let budget = slice.facts.len() / MIN_DECODED_RATIO;
                 let few = decoded
+                    .filter(|_| slice.spilled.is_none() && jump.is_none())
                     .filter(|facts| end_within(&**facts, facts.names(), Range::ALL, budget).is_empty());
                 let (encoded, decoded_bytes) =
                     if few.is_some() { (Arc::default(), slice.facts.len()) } else { (slice.facts, 0) };
                 let decoded = few.map_or_default(Causal::into_store);
+                let Slice { spilled, omitted, .. } = slice;
                 let part =
-                    Part { from, to, encoded, decoded, decoded_bytes, omitted: slice.omitted, is_equal };
+                    Part { from, to, encoded, spilled, decoded, decoded_bytes, omitted, weight, is_equal };
                 match (self.parts.last_mut(), theirs) {
                     (Some(last), Some(theirs)) if last.takes(&part) => {
                         add(&mut last.decoded, part.decoded, theirs.names());
                         (last.to, last.decoded_bytes) = (part.to, last.decoded_bytes + decoded_bytes);
+                        last.weight += weight;
                     }
                     _ => self.parts.push(part),
                 }
@@ -159,6 +179,13 @@ impl<S: Columns> Staged<S> {
             }
         }
         Ok(())
+    }
+
+    /// Drops the slice of a jump from the memory, unless it belongs to another transfer.
+    pub(crate) fn spill(&mut self, jump: u64, facts: Arc<dyn Spilled>) {
+        if let Some(part) = self.unspilled.remove(&jump).and_then(|at| self.parts.get_mut(at)) {
+            (part.encoded, part.spilled) = (Arc::default(), Some(facts));
+        }
     }
 
     /// Frees some slices of a transfer that was given up. Returns true if none is left.
@@ -181,7 +208,7 @@ impl<S: Columns> Staged<S> {
         let are_comparisons_valid =
             theirs.is_empty() && !since.intersects(theirs.version()) && !since.intersects(theirs.ahead());
         let parts = parts.into_iter().filter(|part| !(part.is_equal && are_comparisons_valid)).collect();
-        Ok(Merge { omitted: Omitted::new(&base, &theirs), before, theirs, parts })
+        Ok(Merge { omitted: Omitted::new(&base, &theirs), before, theirs, parts, additions: 0 })
     }
 }
 
@@ -193,11 +220,40 @@ pub(crate) struct Merge<S> {
     theirs: Causal<S>,
     omitted: Omitted,
     parts: VecDeque<Part<S>>,
+    /// The number of parts at the front that were passed over, because they add more than they remove.
+    additions: usize,
 }
 
 impl<S: Columns> Merge<S> {
     pub(crate) fn is_done(&self) -> bool {
         self.parts.is_empty()
+    }
+
+    /// Returns the part to merge next. Those that shrink the state come first, and make room for the others.
+    /// Returns `None` if this step has only passed over one of these.
+    pub(crate) fn next_part(&mut self, state: &Causal<S>) -> Option<usize> {
+        self.additions += self.parts.range(self.additions..).take_while(|it| it.omitted.is_none()).count();
+        let Some(part) = self.parts.get(self.additions) else { return Some(0) };
+        let shrinks = part.weight == 0 || self.removed_weight(state, part) >= part.weight;
+        self.additions += usize::from(!shrinks);
+        shrinks.then_some(self.additions)
+    }
+
+    /// Returns the cost of copying the facts that a part removes, or of some that outweigh it.
+    fn removed_weight(&self, state: &Causal<S>, part: &Part<S>) -> usize {
+        let mut live = 0;
+        let mut is_dead = |dot: Dot, is_combined| {
+            let is_dead = self.omitted.has(dot, is_combined)
+                && part.omitted.as_ref().is_some_and(|omitted| !omitted.contains(dot));
+            live += usize::from(!is_dead);
+            is_dead
+        };
+        let omitted =
+            part.omitted.as_ref().map_or(0, |live| usize::try_from(live.dot_count()).unwrap_or(usize::MAX));
+        let budget = part.weight.saturating_add(omitted.saturating_mul(FACT_COST));
+        let mut walk = Copying::new(state.names(), budget, &mut is_dead);
+        state.copy_range(Range { from: &part.from, to: &part.to }, &mut walk);
+        walk.cost - live * FACT_COST
     }
 
     /// Merges a part, or its beginning, and appends the encoded keys of the root that have changed.
@@ -210,7 +266,10 @@ impl<S: Columns> Merge<S> {
     ) {
         let Some(part) = self.parts.get_mut(at) else { return };
         let (encoded, decoded) = (core::mem::take(&mut part.encoded), core::mem::take(&mut part.decoded));
-        let mut facts = decode::<S>(&encoded, None).map_or(decoded, Causal::into_store);
+        // The version has these facts already. Without them, peers would take them for removed.
+        let read = part.spilled.take().map(|it| it.read().expect("the disk has lost a staged slice"));
+        let mut facts =
+            decode::<S>(read.as_ref().unwrap_or(&encoded), None).map_or(decoded, Causal::into_store);
         let ((store, names), (early, their_names)) = (state.store_mut(), self.theirs.store_mut());
         // A range with few facts of the sender may have millions here.
         let end = end_within(store, names, Range { from: &part.from, to: &part.to }, 2 * budget);
@@ -230,8 +289,9 @@ impl<S: Columns> Merge<S> {
         store.merge_range(facts, range, &mut Changing::new(names, rule, keys));
         if end == part.to {
             self.parts.remove(at);
+            self.additions -= usize::from(at < self.additions);
         } else {
-            part.from = end;
+            (part.from, part.weight) = (end, 0);
         }
     }
 
@@ -280,6 +340,11 @@ impl<K: Element + Ord, S> Staged<DotMap<K, S>> {
 }
 
 impl<K: Element + Ord, S> Merge<DotMap<K, S>> {
+    /// Returns the keys that a part may share with others.
+    pub(crate) fn bounds(&self, at: usize) -> [Option<K>; 2] {
+        self.parts.get(at).map_or_default(Part::bounds)
+    }
+
     /// Returns the first part that may have facts of a key.
     pub(crate) fn part_of(&self, key: &K) -> Option<usize> {
         let at = self.parts.partition_point(|part| part.is_before(key));

@@ -154,6 +154,13 @@ where
         }
     }
 
+    /// Sets whether the slices of a peer wait for their join in memory. By default, a replica with data in a
+    /// [`Folder`](crate::Folder) spills them: it reads them back from the log there. A cache may prefer to
+    /// [make room](Self::sender_lacks) for them. Call [`use_slices`](Self::use_slices) first.
+    pub fn stage_in_memory(&mut self, in_memory: bool) {
+        concrete::<K, S>(&mut self.slicer).into_iter().for_each(|slices| slices.stages_in_memory = in_memory);
+    }
+
     /// Returns true if [`work`](Self::work) can do something now.
     pub fn has_work(&self) -> bool {
         let (Some(slices), transfers) = (self.slices(), &self.shared.transfers) else { return false };
@@ -169,6 +176,11 @@ where
     /// increments since the last one, up to 16 slices, so it keeps pace with the writers. It also gives up
     /// transfers and snapshots that have made no progress for 30 s, or for as little as 5 s while others wait.
     /// `now` is on the clock of the links. Store the replica and poll its links afterwards.
+    ///
+    /// # Panics
+    ///
+    /// If the disk has lost a [spilled](Self::stage_in_memory) slice after its join. Any step of a merge panics
+    /// then. Drop the replica, and recover it.
     pub fn work(&mut self, now: u64) {
         let changes = self.changes();
         let Some(slices) = concrete::<K, S>(&mut self.slicer) else { return };
@@ -378,13 +390,19 @@ where
             let parts = [&base.version, &base.horizon];
             self.record_step(Unlogged::Base, |out| parts.iter().for_each(|part| part.write(out)));
         }
+        // An empty replica needs the memory for these facts anyway.
+        let may_spill = self.durable.is_tracked()
+            && !self.is_empty()
+            && slice.is_worth_spilling()
+            && self.slices().is_some_and(|slices| !slices.stages_in_memory);
         // A recovery reads the slices only if they are joined, so a malformed one does no harm.
-        self.record_step(Unlogged::Slice(Arc::clone(&slice.facts)), |out| {
+        self.record_step(Unlogged::Slice { facts: Arc::clone(&slice.facts), may_spill }, |out| {
             out.number(number);
             slice.write_head(out);
         });
+        let jump = may_spill.then(|| self.moment().jumps);
         let staged = concrete::<K, S>(&mut self.slicer).and_then(|slices| slices.staged.as_mut());
-        staged.map_or(Ok(()), |(_, staged)| staged.add(slice, is_equal))
+        staged.map_or(Ok(()), |(_, staged)| staged.add(slice, is_equal, jump))
     }
 
     fn slices(&self) -> Option<&Slices<K, S>> {

@@ -51,6 +51,8 @@ const VISITS_PER_MILLI: u64 = 16;
 #[derive(Default)]
 pub(super) struct Merging {
     slice_bytes: usize,
+    /// True if the node evicts. It makes room for the slices that it receives, and learns from them which keys are hot.
+    is_cache: bool,
     has_jetstream: bool,
     /// The shards with work, a transfer or a backlog. A request examines only these.
     busy: BTreeSet<usize>,
@@ -105,6 +107,7 @@ impl Keyspace {
     pub(super) fn use_slices_in(&mut self, root: usize) {
         if let Some((merging, keys)) = self.merging.as_ref().zip(self.all.get_mut(root)) {
             keys.use_slices(merging.slice_bytes);
+            keys.stage_in_memory(merging.is_cache);
         }
     }
 
@@ -524,7 +527,8 @@ impl Keyspace {
         let bytes = of_cache.map_or(max_slice_bytes, |bytes| {
             (bytes as usize / self.all.len()).clamp(max_slice_bytes / 8, max_slice_bytes)
         });
-        if std::mem::replace(&mut merging.slice_bytes, bytes) != bytes {
+        if (merging.slice_bytes, merging.is_cache) != (bytes, of_cache.is_some()) {
+            (merging.slice_bytes, merging.is_cache) = (bytes, of_cache.is_some());
             self.use_slices_in_all();
         }
         if self.has_one_log() {

@@ -7,7 +7,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use super::spill::OpenLog;
+use crate::slices::Spilled;
 
 /// The operations that a folder needs. A file has a name without a path.
 pub(crate) trait Disk: Send {
@@ -46,6 +50,9 @@ pub(crate) trait Disk: Send {
 
     fn remove(&mut self, name: &str) -> io::Result<()>;
 
+    /// Returns a way to read some bytes again, which a file has at a position.
+    fn spilled(&self, name: &str, at: u64, bytes: &[u8]) -> Option<Arc<dyn Spilled>>;
+
     /// Returns the time in milliseconds since the Unix epoch.
     fn now(&self) -> u64;
 }
@@ -57,6 +64,7 @@ pub(super) struct Directory {
     file: Option<File>,
     /// The lock, which the operating system releases when the process ends.
     lock: File,
+    open_log: OpenLog,
 }
 
 /// The name of the file that is locked while the folder is open.
@@ -74,6 +82,13 @@ fn private() -> OpenOptions {
     options
 }
 
+/// Closes a file. If it was removed, the system frees it then, which takes some 100 ms for each gigabyte.
+pub(super) fn close(file: File) {
+    if file.metadata().is_ok_and(|about| about.len() > LARGE) {
+        _ = std::thread::Builder::new().spawn(move || drop(file));
+    }
+}
+
 impl Directory {
     /// Opens a directory, and creates it if it is missing. Returns `None` if it is locked.
     pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
@@ -83,7 +98,9 @@ impl Directory {
         directory.recursive(true).create(path)?;
         let lock = private().read(true).open(path.join(LOCK))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Some(Directory { path: path.into(), file: None, lock })),
+            Ok(()) => {
+                Ok(Some(Directory { path: path.into(), file: None, lock, open_log: OpenLog::default() }))
+            }
             Err(fs::TryLockError::WouldBlock) => Ok(None),
             Err(fs::TryLockError::Error(error)) => Err(error),
         }
@@ -214,12 +231,14 @@ impl Disk for Directory {
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         let path = self.path.join(name);
-        let large =
-            File::open(&path).ok().filter(|file| file.metadata().is_ok_and(|about| about.len() > LARGE));
+        let file = File::open(&path);
         fs::remove_file(path)?;
-        // The system frees a file when it is closed, which takes some 100 ms for each gigabyte.
-        large.into_iter().for_each(|file| _ = std::thread::Builder::new().spawn(move || drop(file)));
+        file.into_iter().for_each(close);
         Ok(())
+    }
+
+    fn spilled(&self, name: &str, at: u64, bytes: &[u8]) -> Option<Arc<dyn Spilled>> {
+        self.open_log.extent(&self.path.join(name), at, bytes)
     }
 
     fn now(&self) -> u64 {

@@ -92,7 +92,7 @@ impl Folder {
         self.has_failed = true;
         for name in &idle {
             let (found, mut records) = (copies.remove(name).unwrap_or_default().found, Vec::new());
-            read_records(&*self.disk, &found, |record, _| {
+            read_records(&*self.disk, &found, |record, _, _| {
                 records.push(record.to_vec());
                 Ok(())
             })?;
@@ -128,7 +128,11 @@ impl Folder {
         (self.grown, self.ahead) = (self.grown + len, self.ahead.saturating_sub(2 * len));
         self.is_dirty = true;
         self.disk.append(&bytes)?;
-        if rest.is_empty() { Ok(()) } else { self.disk.append(rest) }
+        if !rest.is_empty() {
+            self.disk.append(rest)?;
+        }
+        self.note_slices(name, record);
+        Ok(())
     }
 
     /// Appends records that a recovery takes only together.

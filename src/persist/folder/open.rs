@@ -262,9 +262,11 @@ impl Folder {
             at - (frame.end - frame.start) < end
         };
         let count = rest.iter().take_while(begins_in_time).count();
-        read_records(&*self.disk, &rest[..count], |record, len| {
+        read_records(&*self.disk, &rest[..count], |record, file, frame| {
             partial.replay(record)?;
-            partial.meter.advance(len, &mut self.on_progress);
+            let start = frame.end - record.len() as u64;
+            partial.recovery.spill(|at, facts| self.disk.spilled(file, start + at as u64, facts));
+            partial.meter.advance(frame.end - frame.start, &mut self.on_progress);
             Ok(())
         })?;
         Ok(count == rest.len())
@@ -285,7 +287,7 @@ impl Folder {
         if is_new {
             replica.number_records_after(first_number);
         }
-        (root.found, root.bytes) = (Vec::new(), meter.total);
+        (root.found, root.slices, root.bytes) = (Vec::new(), Vec::new(), meter.total);
         root.mark = replica.durable.mark();
         root.recoveries += 1;
         self.snapshots += root.snapshot.as_ref().map_or(0, |(.., len)| *len);
@@ -439,11 +441,11 @@ fn skip_records(reader: &mut Reader<'_>, mut count: u64) -> io::Result<bool> {
     Ok(count == 0)
 }
 
-/// Reads the records that [`read_log`] has found, and calls `visit` for each, with the length of its frame.
+/// Reads the records that [`read_log`] has found, and calls `visit` for each, with its file and its frame there.
 pub(super) fn read_records(
     disk: &dyn Disk,
     found: &[(u64, Range<u64>)],
-    mut visit: impl FnMut(&[u8], u64) -> Result<(), FolderError>,
+    mut visit: impl FnMut(&[u8], &str, &Range<u64>) -> Result<(), FolderError>,
 ) -> Result<(), FolderError> {
     for in_log in found.chunk_by(|a, b| a.0 == b.0) {
         let file = format!("{}{LOG}", in_log[0].0);
@@ -454,7 +456,7 @@ pub(super) fn read_records(
                 frames::split_number(frame, 0..frame.len()).map(|(_, record)| &frame[record])
             });
             let record = record.ok_or_else(|| FolderError::Damaged { file: file.clone() })?;
-            visit(record, positions.end - positions.start)?;
+            visit(record, &file, positions)?;
         }
     }
     Ok(())

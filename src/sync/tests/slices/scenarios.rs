@@ -332,6 +332,24 @@ fn a_merge_reports_each_changed_key_once_it_is_complete() {
 }
 
 #[test]
+fn a_merge_begins_with_the_parts_that_make_room_and_reports_each_key() {
+    let mut world = World::with_keys(0);
+    world.fill((0..2_000).filter(|key| key % 400 < 200), "a");
+    (0..500).for_each(|_| world.turn());
+    world.nodes[1].replica.take_merged_keys();
+    world.fill(0..2_000, "b");
+    let mut merged = Vec::new();
+    for _ in 0..1_000 {
+        world.turn();
+        merged.extend(world.nodes[1].replica.take_merged_keys());
+    }
+    let place = |key| merged.iter().position(|other| *other == key);
+    assert!(place(1_700) < place(300), "{merged:?}");
+    merged.sort_unstable();
+    assert!(merged.into_iter().eq(0..2_000));
+}
+
+#[test]
 fn the_history_has_the_versions_around_a_transfer_and_a_snapshot() {
     let mut world = World::with_keys(100);
     world.nodes[1].folder.keep_history(Keep::Everything).unwrap();
@@ -463,6 +481,63 @@ fn staged_slices_with_long_keys_take_little_more_memory_than_these() {
         receiver.work(2);
     }
     assert!(receiver.state() == sender.state());
+}
+
+#[test]
+fn a_repair_and_its_recovery_take_little_more_memory_than_the_data() {
+    const DATA_BYTES: u64 = 4_000 * 1_000;
+
+    let path = std::env::temp_dir().join(alloc::format!("rejoin-repair-{}", std::process::id()));
+    let recover = || {
+        let mut folder = Folder::open(&path).unwrap();
+        folder.set_min_log_bytes(u64::MAX);
+        folder.set_log_bounds(LogBounds { entries: 0, bytes: 0 });
+        let mut replica: Replica<Keys> = folder.recover("keys").unwrap();
+        replica.use_slices(10_000);
+        (folder, replica)
+    };
+    let (mut sender, (mut folder, mut receiver)) = (Replica::<Keys>::new(), recover());
+    sender.use_slices(10_000);
+    sender.keep_log(LogBounds { entries: 0, bytes: 0 });
+    let mut peaks = Vec::new();
+    // The keys that are new or grow sort before those that are removed or shrink.
+    for (keys, large) in
+        [(4_000..8_000, 4_000..8_000), (0..8_000, 0..4_000), (0..8_000, 4_000..8_000), (0..8_000, 0..4_000)]
+    {
+        // A repetitive text would be compressed.
+        let text = |key: u16| {
+            let words = 0..if large.contains(&key) { 50 } else { 1 };
+            words.map(|n| alloc::format!("{:20}", mix(u64::from(key) << 8 | n))).collect()
+        };
+        sender.edit_at(1, |all| {
+            all.clear();
+            keys.for_each(|key| all.entry(key).text.set(text(key)));
+        });
+        let (mut out, mut back) = (connect(1, 1), connect(0, 2));
+        let repair = allocation_counter::measure(|| {
+            while receiver.version() != sender.version() || receiver.has_work() {
+                while let Some(frame) = out.poll_frame(&mut sender, 0) {
+                    back.handle_frame(&mut receiver, 0, &frame).unwrap();
+                }
+                folder.store("keys", &mut receiver).unwrap();
+                while let Some(frame) = back.poll_frame(&mut receiver, 0) {
+                    out.handle_frame(&mut sender, 0, &frame).unwrap();
+                }
+                sender.work(0);
+                (0..3).for_each(|_| receiver.work(0));
+                receiver.take_merged_keys();
+            }
+            // The sender must not keep its part of the transfer for the next link.
+            (0..2).for_each(|_| sender.work(u64::MAX / 2));
+        });
+        peaks.push(repair.bytes_max);
+    }
+    folder.store("keys", &mut receiver).unwrap();
+    drop((folder, receiver));
+    let recovery = allocation_counter::measure(|| assert!(recover().1.state() == sender.state()));
+    std::fs::remove_dir_all(&path).unwrap();
+    assert!(peaks[1..].iter().all(|peak| *peak < DATA_BYTES / 2), "{peaks:?}");
+    assert!(recovery.bytes_max < peaks[0] + DATA_BYTES / 2, "{recovery:?} after {peaks:?}");
 }
 
 #[test]
