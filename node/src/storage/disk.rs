@@ -17,7 +17,7 @@ use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
-use crate::system::clock;
+use crate::system::{allocated, clock};
 
 /// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
 const MAX_SYNC_DELAY: u64 = 50;
@@ -25,8 +25,8 @@ const MAX_SYNC_DELAY: u64 = 50;
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
-/// It is less if the events are so small that it would have more than this many, since a start replays each.
-const MIN_LOG_EVENTS: u64 = 1_000_000;
+/// The number of events after which a shorter log gets one too, since a start replays each.
+const MAX_LOG_EVENTS: u64 = 1_000_000;
 
 /// The maximum number of replicas that are asked at a time to begin their snapshots. Some may have other work.
 const MAX_TRIED: usize = 32;
@@ -60,6 +60,8 @@ pub(crate) struct Disk {
     sync_at: Option<u64>,
     /// The [logged bytes](Keyspace::logged_bytes) of a cache at the last fsync.
     synced_bytes: u64,
+    /// The logged events at the last fsync, in multiples of [`MAX_LOG_EVENTS`].
+    period: u64,
     /// The monotonic time at which an idle replica is next given the chance of a snapshot.
     idle_at: u64,
     /// The earliest monotonic time for the next retry.
@@ -280,6 +282,7 @@ impl Disk {
             marks: BTreeMap::new(),
             sync_at: None,
             synced_bytes: 0,
+            period: 0,
             idle_at: 0,
             retry_at: 0,
             ids: BTreeMap::new(),
@@ -371,10 +374,11 @@ impl Disk {
             }
             (self.sync_at, self.synced_bytes) = (None, logged);
             if let [only] = keys.shards()
-                && only.logged_events() > MIN_LOG_EVENTS
+                && (only.logged_events() > MAX_LOG_EVENTS || only.logged_bytes() > MIN_LOG_BYTES)
             {
-                let bytes = (only.logged_bytes() / only.logged_events()).max(4);
-                folder.set_min_log_bytes(bytes.saturating_mul(MIN_LOG_EVENTS).min(MIN_LOG_BYTES));
+                let period = only.logged_events() / MAX_LOG_EVENTS;
+                let has_many_events = std::mem::replace(&mut self.period, period) != period;
+                folder.set_min_log_bytes(min_log_bytes(has_many_events, allocated()));
             }
             SYNCED_AT[0].store(SYNCED_AT[1].swap(clock(), Relaxed), Relaxed);
             while let Some((root, mark)) = self.marks.pop_first() {
@@ -419,6 +423,12 @@ impl Disk {
     pub(crate) fn close(self) -> Result<(), FolderError> {
         self.folder.map_or(Ok(()), Folder::close)
     }
+}
+
+/// Returns the size below which the log of a single shard gets no snapshot. Few large writes may fill as much as the data
+/// takes in memory: they are replayed quickly, while a snapshot of small keys has few bytes and takes long.
+fn min_log_bytes(has_many_events: bool, data_bytes: u64) -> u64 {
+    if has_many_events { MAX_LOG_EVENTS } else { MIN_LOG_BYTES.max(data_bytes) }
 }
 
 /// Appends the [coupled](Keyspace::coupled) shards in one batch. Their next `append` has the marks.
