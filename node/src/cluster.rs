@@ -6,6 +6,7 @@
 //! breaker       a circuit breaker for each address
 //! replication   anti-entropy: a link to each peer for each shard
 //! backpressure  the writers that wait while a peer receives a transfer
+//! batching      the writes of a busy millisecond, which are sent together
 //! stability     the events that all members have, up to which counters are settled
 //! wire          the frames between nodes
 //! quorum        the consistency levels `quorum` and `all`, and `WAIT`
@@ -25,6 +26,7 @@
 //! [`Event`].
 
 mod backpressure;
+mod batching;
 pub(crate) mod breaker;
 pub(crate) mod catch_up;
 mod digests;

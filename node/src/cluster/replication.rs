@@ -10,6 +10,7 @@ use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
 use rejoin::{Replica, Version};
 
 use super::backpressure::{Credit, Pauses};
+use super::batching::{Batching, Logged};
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
@@ -80,6 +81,7 @@ pub(super) struct Links {
     last: u64,
     /// True if the last iteration had no time for all shards.
     is_late: bool,
+    batching: Batching,
     /// False if the connections or the list may have changed since the last survey.
     pub(super) is_surveyed: bool,
     /// The monotonic time of the next requests for clocks.
@@ -391,6 +393,13 @@ impl Cluster {
         self.shorten_logs(keys);
         self.report_shards(keys);
         self.apply_backpressure(keys);
+        // Clients of this node or of a peer may wait for the writes, and a transfer is slow enough.
+        let is_awaited = self.waiting() > 0
+            || !messages.is_empty()
+            || self.links.all.values().any(|open| !open.urgent.is_empty() || !open.owed.is_empty())
+            || keys.busy().next().is_some();
+        let logged = Logged { events: keys.logged_events(), bytes: keys.logged_bytes() };
+        let is_held = self.links.batching.hold(self.uptime, logged, is_awaited || self.links.all.is_empty());
         for (&connection, open) in &mut self.links.all {
             // Without the list, a new node would take itself and this peer for all members, or for a
             // quorum.
@@ -414,6 +423,9 @@ impl Cluster {
                 && let Some(frame) = open.urgent.pop_front().or_else(|| open.broadcasts.pop())
             {
                 outbox.push(connection, frame);
+            }
+            if is_held {
+                continue;
             }
             // An iteration begins where the last one has ended, so that a busy shard does not hold
             // up the others.
@@ -461,6 +473,9 @@ impl Cluster {
         let (Links { all, reported: (reported, reported_at, reported_bytes), absent, .. }, replica) =
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
+        if is_alone && replica.log_len().0 == 0 && self.uptime == *reported_at {
+            return;
+        }
         let is_urgent = keys.log_displaces_keys();
         let interval = if is_urgent { URGENT_REPORT_INTERVAL } else { TICK.as_millis() as u64 };
         let has_grown = replica.logged_bytes() >= *reported_bytes + MAX_UNREPORTED_BYTES;
@@ -552,6 +567,9 @@ impl Cluster {
         let is_holding = self.links.all.values().any(|open| !open.held.is_empty());
         if self.links.is_late || self.expiry.is_purging() || is_holding {
             return Some(0);
+        }
+        if let Some(at) = self.links.batching.timeout() {
+            return Some(at);
         }
         // A connection without room wakes the event loop itself when it has written its frames.
         let ready = self.links.all.iter().filter(|(connection, _)| outbox.has_room(**connection));

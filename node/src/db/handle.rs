@@ -61,10 +61,16 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
-    /// Lets the next message wake the event loop. This must precede each look into the inbox.
-    pub(crate) fn reset(&self) {
+    /// Lets the next message wake the event loop. This must precede each look into the inbox. Returns true if
+    /// messages have arrived since the last call.
+    pub(crate) fn reset(&self) -> bool {
         // Unlike a store, this makes the messages visible whose senders have found the flag set.
-        self.has_rung.swap(false, Ordering::AcqRel);
+        self.has_rung() && self.has_rung.swap(false, Ordering::AcqRel)
+    }
+
+    /// Returns the same. A message that it misses wakes the event loop.
+    pub(crate) fn has_rung(&self) -> bool {
+        self.has_rung.load(Ordering::Acquire)
     }
 
     fn ring(&self) {

@@ -31,6 +31,9 @@ impl Db {
 
     /// Removes the next members: some milliseconds of work.
     pub(super) fn free_some(&mut self) {
+        if !self.keys.is_removing() && self.waits.flushing.is_empty() && self.waits.removing.is_empty() {
+            return;
+        }
         let must_wait = self.removals_wait();
         let Db { keys, waits, cluster, memory, .. } = self;
         if !waits.flushing.is_empty() && !keys.is_merging() && keys.flush_some() {

@@ -80,6 +80,9 @@ impl Waits {
     }
 
     pub(super) fn wake_unready(&mut self, keys: &mut Keyspace) {
+        if self.unready.is_empty() && self.parked.is_empty() {
+            return;
+        }
         let mut ready = std::mem::take(&mut self.unready);
         let unparked = self.parked.extract_if(.., |(key, is_write), _| keys.prepare(key, *is_write));
         ready.extend(unparked.flat_map(|(_, tickets)| tickets));

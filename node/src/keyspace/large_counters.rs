@@ -33,6 +33,10 @@ impl Keyspace {
     /// Tracks the counters that are large for a limit, or none. It forgets those that were reset or settled.
     pub(crate) fn track_large_counters(&mut self, limit: Option<u64>) {
         let min_len = limit.map(|limit| limit / SPARE_SHARE / RESET_BYTES);
+        if self.large_counters.all.is_empty() {
+            self.large_counters.min_len = min_len;
+            return;
+        }
         let mut all = std::mem::take(&mut self.large_counters.all);
         all.retain(|(key, member)| {
             min_len.is_some_and(|min| self.count_increments(key, member.as_deref()) > min)

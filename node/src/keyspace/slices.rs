@@ -298,6 +298,10 @@ impl Keyspace {
 
     /// Does the work of an iteration at a monotonic time. At a tick, it also gives up stalled transfers.
     pub(crate) fn work(&mut self, uptime: u64, is_tick: bool) {
+        let is_idle = |it: &Merging| it.busy.is_empty() && it.joined.is_empty() && it.received_steps == 0;
+        if !is_tick && self.has_all_indexes() && self.merging.as_ref().is_none_or(is_idle) {
+            return;
+        }
         self.index_some();
         if let Some(key) = self.unranked().and_then(BTreeSet::first).cloned() {
             self.merging.iter_mut().for_each(|merging| merging.steps = STEPS);

@@ -124,6 +124,7 @@ pub(crate) fn start(
         settle_at: begun,
         tick_cpu: Duration::ZERO,
         has_polled_late: false,
+        has_messages: false,
         drain: None,
         is_over: false,
     };
@@ -158,6 +159,8 @@ struct EventLoop {
     tick_cpu: Duration,
     /// True if the last iteration has served clients after its other work. Their requests may have left some.
     has_polled_late: bool,
+    /// True if the last look into the inbox has left messages there.
+    has_messages: bool,
     /// The task that waits for the last requests, and since when.
     drain: Option<(oneshot::Sender<()>, Instant)>,
     is_over: bool,
@@ -174,7 +177,7 @@ impl EventLoop {
             if !self.is_over {
                 self.handle_messages();
             }
-            if Instant::now() >= self.tick_at {
+            if served_at.max(self.message_at) >= self.tick_at {
                 self.tick();
             }
             self.db.resume();
@@ -188,12 +191,14 @@ impl EventLoop {
             }
             // A request that has arrived meanwhile would also wait for that work of the next iteration. A cache
             // must evict between two rounds of writes, and has shorter steps instead.
-            self.has_polled_late = served_at.elapsed() > MAX_UNPOLLED_TIME && !self.db.keys.is_cache();
+            let mut now = Instant::now();
+            self.has_polled_late = now - served_at > MAX_UNPOLLED_TIME && !self.db.keys.is_cache();
             if self.has_polled_late {
                 self.wait(&mut events, Some(Duration::ZERO))?;
                 self.serve_clients(&events, false);
+                now = Instant::now();
             }
-            self.db.cluster.set_uptime(self.uptime());
+            self.db.cluster.set_uptime(self.uptime_at(now));
             self.db.propose(clock, &mut |draft, write, share| match write.protocol {
                 Protocol::Redis => self.executor.execute(draft, &write.content, share),
                 Protocol::Http => http::strong::execute(draft, &write.content),
@@ -209,7 +214,7 @@ impl EventLoop {
 
     /// Waits for events, and then sets the time of their requests.
     fn wait(&mut self, events: &mut Events, timeout: Option<Duration>) -> io::Result<()> {
-        let since = (!self.inbox.is_empty()).then_some(self.message_at);
+        let since = self.has_messages().then_some(self.message_at);
         match self.poll.poll(events, timeout) {
             // A signal may interrupt the wait. Then this iteration finds nothing to do.
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
@@ -256,13 +261,18 @@ impl EventLoop {
         }
     }
 
+    fn has_messages(&self) -> bool {
+        self.has_messages || self.alarm.has_rung()
+    }
+
     fn timeout(&self) -> Option<Duration> {
-        let has_requests = self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty();
+        let has_requests = self.clients.as_ref().is_some_and(Connections::has_work) || self.has_messages();
         if has_requests || self.has_polled_late {
             return Some(Duration::ZERO);
         }
         let needs_ticks = self.clients.is_some() || !self.db.is_dormant();
-        let now = Instant::now();
+        // The last iteration has read the clock for its links.
+        let now = self.peers.since;
         let tick = needs_ticks.then(|| self.tick_at.saturating_duration_since(now));
         let writes = self.clients.as_ref().and_then(|clients| clients.large_write_timeout(&self.db));
         tick.into_iter().chain(writes).chain(self.db.timeout(&self.peers, self.uptime_at(now))).min()
@@ -294,7 +304,10 @@ impl EventLoop {
     /// Handles messages for as long as everything else has taken since the last one. So they keep up with busy
     /// clients and a slow fsync, and otherwise delay a client little.
     fn handle_messages(&mut self) {
-        self.alarm.reset();
+        // A look into all lanes takes a tenth of an iteration.
+        if !self.alarm.reset() && !self.has_messages {
+            return;
+        }
         let (mut deadline, held) = (None, (self.db.pubsub.backlog > 0).then_some(Source::Remote));
         for _ in 0..MAX_BATCH_MESSAGES {
             let Some(message) = self.inbox.take(held) else { break };
@@ -310,6 +323,7 @@ impl EventLoop {
                 break;
             }
         }
+        self.has_messages = !self.inbox.is_empty();
     }
 
     fn handle_message(&mut self, message: Message) {

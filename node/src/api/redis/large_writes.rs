@@ -87,6 +87,9 @@ impl Connections {
     pub(super) fn resume_large_writes(&mut self, db: &mut Db) {
         let LargeWrites { running, bytes, postponed, polled_at } = &mut self.large_writes;
         *bytes = [0; 3];
+        if running.is_empty() && postponed.is_empty() {
+            return;
+        }
         running.retain(|slot| {
             let client = self.clients.get(*slot).filter(|client| client.is_counted(*polled_at));
             client.inspect(|client| bytes[client.level()] += client.share.bytes).is_some()

@@ -8,6 +8,7 @@
 
 use rejoin::Edit;
 use rejoin::kernel::DotMap;
+use smallvec::SmallVec;
 
 use super::parts;
 use crate::error::Error;
@@ -64,11 +65,11 @@ impl Keyspace {
         key: &[u8],
         end: End,
         count: usize,
-    ) -> Result<Option<Vec<Value<'static>>>, Error> {
+    ) -> Result<Option<SmallVec<Value<'static>, 1>>, Error> {
         if self.list(key)?.is_none() {
             return Ok(None);
         }
-        let mut taken = Vec::new();
+        let mut taken = SmallVec::new();
         self.update_members(key, |more| {
             while taken.len() < count {
                 let Some((position, register)) = end.of(&more.list) else { break };
