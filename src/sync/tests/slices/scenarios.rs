@@ -507,7 +507,7 @@ fn a_repair_and_its_recovery_take_little_more_memory_than_the_data() {
         // A repetitive text would be compressed.
         let text = |key: u16| {
             let words = 0..if large.contains(&key) { 50 } else { 1 };
-            words.map(|n| alloc::format!("{:20}", mix(u64::from(key) << 8 | n))).collect()
+            words.map(|n| mix(u64::from(key) << 8 | n).to_string()).collect()
         };
         sender.edit_at(1, |all| {
             all.clear();
