@@ -1,7 +1,7 @@
 //! A busy node sends its writes once in a millisecond. A frame for each iteration of the event loop takes
 //! more time on both nodes than its few writes.
 
-/// The number of events in a millisecond from which on those of the next one are sent together.
+/// The number of events for each millisecond from which on those of the next one are sent together.
 const MIN_EVENTS: u64 = 8;
 /// The size of a batch from which on waiting gains nothing.
 const MAX_BYTES: u64 = 64 << 10;
@@ -18,7 +18,7 @@ pub(super) struct Batching {
     /// The present millisecond, and the log at its first iteration.
     now: u64,
     at_start: Logged,
-    /// True if the last millisecond had many events.
+    /// True if the time before it had many events.
     is_busy: bool,
     /// True if the links were passed over since their last turn.
     is_holding: bool,
@@ -29,7 +29,7 @@ impl Batching {
     pub(super) fn hold(&mut self, now: u64, logged: Logged, is_awaited: bool) -> bool {
         let is_first = now != self.now;
         if is_first {
-            self.is_busy = now == self.now + 1 && logged.events >= self.at_start.events + MIN_EVENTS;
+            self.is_busy = logged.events >= self.at_start.events + MIN_EVENTS * now.abs_diff(self.now);
             (self.now, self.at_start) = (now, logged);
         }
         let is_small = logged.bytes < self.at_start.bytes + MAX_BYTES;

@@ -48,6 +48,7 @@ const LARGE_WRITE_EVENTS: u64 = 50_000;
 /// transfers and snapshots then.
 const VISITS_PER_MILLI: u64 = 16;
 
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Default)]
 pub(super) struct Merging {
     slice_bytes: usize,
