@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Base, Omitted, Settlement, Slice, Spilled, add, copy, decode, end_within, hash, remove};
-use crate::causality::{Dot, Version};
+use crate::causality::Version;
 use crate::codec::range::{Changing, Copying, FACT_COST, Path, Range, Rule};
 use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element};
 use crate::kernel::{Causal, DotMap, Full};
@@ -234,26 +234,21 @@ impl<S: Columns> Merge<S> {
     pub(crate) fn next_part(&mut self, state: &Causal<S>) -> Option<usize> {
         self.additions += self.parts.range(self.additions..).take_while(|it| it.omitted.is_none()).count();
         let Some(part) = self.parts.get(self.additions) else { return Some(0) };
-        let shrinks = part.weight == 0 || self.removed_weight(state, part) >= part.weight;
+        let shrinks = part.weight == 0 || self.may_shrink(state, part);
         self.additions += usize::from(!shrinks);
         shrinks.then_some(self.additions)
     }
 
-    /// Returns the cost of copying the facts that a part removes, or of some that outweigh it.
-    fn removed_weight(&self, state: &Causal<S>, part: &Part<S>) -> usize {
-        let mut live = 0;
-        let mut is_dead = |dot: Dot, is_combined| {
-            let is_dead = self.omitted.has(dot, is_combined)
-                && part.omitted.as_ref().is_some_and(|omitted| !omitted.contains(dot));
-            live += usize::from(!is_dead);
-            is_dead
-        };
-        let omitted =
-            part.omitted.as_ref().map_or(0, |live| usize::try_from(live.dot_count()).unwrap_or(usize::MAX));
-        let budget = part.weight.saturating_add(omitted.saturating_mul(FACT_COST));
+    /// Returns false if a part adds more than it removes. It visits only as many facts as a slice has, so one with
+    /// many newer facts of this side is taken to shrink.
+    fn may_shrink(&self, state: &Causal<S>, part: &Part<S>) -> bool {
+        let Some(live) = &part.omitted else { return false };
+        let live_facts = usize::try_from(live.dot_count()).unwrap_or(usize::MAX);
+        let budget = part.weight.saturating_add(live_facts.saturating_mul(FACT_COST));
+        let mut is_dead = |dot, is_combined| self.omitted.has(dot, is_combined) && !live.contains(dot);
         let mut walk = Copying::new(state.names(), budget, &mut is_dead);
         state.copy_range(Range { from: &part.from, to: &part.to }, &mut walk);
-        walk.cost - live * FACT_COST
+        walk.cost >= budget
     }
 
     /// Merges a part, or its beginning, and appends the encoded keys of the root that have changed.
