@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rejoin::persist::folder::{Folder, FolderError, Keep, PartialRecovery};
@@ -53,6 +53,8 @@ pub(crate) struct Options {
 
 pub(crate) struct Disk {
     folder: Option<Folder>,
+    /// The directory, unless the folder is simulated.
+    data: Option<PathBuf>,
     durability: Durability,
     /// For each shard, the last record that was appended and is not known to be on the disk.
     marks: BTreeMap<usize, Mark>,
@@ -60,8 +62,8 @@ pub(crate) struct Disk {
     sync_at: Option<u64>,
     /// The [logged bytes](Keyspace::logged_bytes) of a cache at the last fsync.
     synced_bytes: u64,
-    /// The logged events at the last fsync, in multiples of [`MAX_LOG_EVENTS`].
-    period: u64,
+    /// The logged events of a single shard at that time.
+    synced_events: u64,
     /// The monotonic time at which an idle replica is next given the chance of a snapshot.
     idle_at: u64,
     /// The earliest monotonic time for the next retry.
@@ -121,7 +123,9 @@ impl Disk {
         if let Some(days) = history {
             folder.keep_history(if days == 0 { Keep::Nothing } else { Keep::Days(days) }).map_err(clear)?;
         }
-        Disk::over(folder, sharding, durability, is_lazy, ReplicaId::random).map_err(clear)
+        let (disk, keys) =
+            Disk::over(folder, sharding, durability, is_lazy, ReplicaId::random).map_err(clear)?;
+        Ok((Disk { data: Some(data.into()), ..disk }, keys))
     }
 
     /// Returns a disk that stores nothing.
@@ -278,11 +282,12 @@ impl Disk {
     fn new(folder: Option<Folder>, durability: Durability) -> Self {
         Disk {
             folder,
+            data: None,
             durability,
             marks: BTreeMap::new(),
             sync_at: None,
             synced_bytes: 0,
-            period: 0,
+            synced_events: 0,
             idle_at: 0,
             retry_at: 0,
             ids: BTreeMap::new(),
@@ -373,12 +378,11 @@ impl Disk {
                 return Err(error);
             }
             (self.sync_at, self.synced_bytes) = (None, logged);
-            if let [only] = keys.shards()
-                && (only.logged_events() > MAX_LOG_EVENTS || only.logged_bytes() > MIN_LOG_BYTES)
-            {
-                let period = only.logged_events() / MAX_LOG_EVENTS;
-                let has_many_events = std::mem::replace(&mut self.period, period) != period;
-                folder.set_min_log_bytes(min_log_bytes(has_many_events, allocated()));
+            if let [only] = keys.shards() {
+                let before = std::mem::replace(&mut self.synced_events, only.logged_events());
+                let size =
+                    min_log_bytes([before, self.synced_events], only.logged_bytes(), self.data.as_deref());
+                size.into_iter().for_each(|bytes| folder.set_min_log_bytes(bytes));
             }
             SYNCED_AT[0].store(SYNCED_AT[1].swap(clock(), Relaxed), Relaxed);
             while let Some((root, mark)) = self.marks.pop_first() {
@@ -425,10 +429,24 @@ impl Disk {
     }
 }
 
-/// Returns the size below which the log of a single shard gets no snapshot. Few large writes may fill as much as the data
-/// takes in memory: they are replayed quickly, while a snapshot of small keys has few bytes and takes long.
-fn min_log_bytes(has_many_events: bool, data_bytes: u64) -> u64 {
-    if has_many_events { MAX_LOG_EVENTS } else { MIN_LOG_BYTES.max(data_bytes) }
+/// Returns the size below which the log of a single shard gets no snapshot, from its events at the last two fsyncs and
+/// its bytes; `None` if that stays. Few large writes may fill as much as the data takes in memory, if the disk has room:
+/// they are replayed quickly, while a snapshot of small keys has few bytes and takes long.
+fn min_log_bytes([before, events]: [u64; 2], bytes: u64, data: Option<&Path>) -> Option<u64> {
+    if before / MAX_LOG_EVENTS != events / MAX_LOG_EVENTS {
+        return Some(MAX_LOG_EVENTS);
+    }
+    // The folder compares the size at an append, so a small one must last until then.
+    let has_grown = events != before && (events > MAX_LOG_EVENTS || bytes > MIN_LOG_BYTES / 2);
+    has_grown.then(|| allocated().min(data.map_or(0, free_bytes) / 8).max(MIN_LOG_BYTES))
+}
+
+/// Returns the room on the disk of a directory; 0 if that is not known.
+fn free_bytes(data: &Path) -> u64 {
+    cfg_select! {
+        unix => rustix::fs::statvfs(data).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        _ => 0,
+    }
 }
 
 /// Appends the [coupled](Keyspace::coupled) shards in one batch. Their next `append` has the marks.
@@ -518,6 +536,13 @@ mod tests {
             log.store(&mut keys, 0).unwrap();
             assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
         }
+    }
+
+    #[test]
+    fn a_million_events_permit_a_snapshot_until_the_next_append() {
+        let sizes = [[0, 7], [999_999, 1_000_001], [1_000_001, 1_000_001], [1_000_001, 1_000_002]]
+            .map(|events| min_log_bytes(events, 1_000, None));
+        assert_eq!(sizes, [None, Some(MAX_LOG_EVENTS), None, Some(MIN_LOG_BYTES)]);
     }
 
     #[test]
