@@ -160,7 +160,8 @@ impl Disk {
     /// if the log became full before the folder knew of the slices.
     pub(crate) fn store_recovered(&mut self, keys: &mut Keyspace) {
         keys.use_slices();
-        for root in keys.loaded().members().to_vec() {
+        // The last one is appended first. If the log is full, the folder copies the records of all others.
+        for root in keys.loaded().members().to_vec().into_iter().rev() {
             if !keys.replica(root).is_empty() {
                 keys.store_later(root);
             }
@@ -595,6 +596,23 @@ mod tests {
             log.store(&mut keys, 0).unwrap();
             assert_eq!((snapshots(), log.is_saving()), (0, !is_torn));
         }
+    }
+
+    #[test]
+    fn a_start_after_a_crash_does_not_copy_a_full_log() {
+        let disk = SimulatedDisk::default();
+        let (mut log, mut keys) = open(&disk);
+        log.folder.as_mut().unwrap().set_min_log_bytes(u64::MAX);
+        keys.edit_cluster(b"a", |entry| set(entry, StringValue::new(&b"1"[..], NEVER)));
+        for n in 0..=200 {
+            keys.set_string(b"a", StringValue::new(vec![n; 20_000], NEVER));
+            keys.set_awaited(n < 200);
+            log.store(&mut keys, 0).unwrap();
+        }
+        let (mut log, mut keys) = open(&disk.crash(|len| len / 2));
+        log.folder.as_mut().unwrap().set_min_log_bytes(1);
+        let start = allocation_counter::measure(|| log.store_recovered(&mut keys));
+        assert!(start.bytes_max < 2_000_000, "{start:?}");
     }
 
     #[test]
