@@ -435,6 +435,7 @@ impl Disk {
 /// they are replayed quickly, while a snapshot of small keys has few bytes and takes long.
 fn min_log_bytes([before, events]: [u64; 2], bytes: u64, data: Option<&Path>) -> Option<u64> {
     if before / MAX_LOG_EVENTS != events / MAX_LOG_EVENTS {
+        // Each event has more than a byte, so the log is larger than this.
         return Some(MAX_LOG_EVENTS);
     }
     // The folder compares the size at an append, so a small one must last until then.
