@@ -431,7 +431,7 @@ impl Disk {
 }
 
 /// Returns the size below which the log of a single shard gets no snapshot, from its events at the last two fsyncs and
-/// its bytes; `None` if that stays. Few large writes may fill as much as the data takes in memory, if the disk has room:
+/// its bytes; `None` if that stays. Few large writes may fill as many bytes as the data occupies in memory, if the disk has room:
 /// they are replayed quickly, while a snapshot of small keys has few bytes and takes long.
 fn min_log_bytes([before, events]: [u64; 2], bytes: u64, data: Option<&Path>) -> Option<u64> {
     if before / MAX_LOG_EVENTS != events / MAX_LOG_EVENTS {
