@@ -136,7 +136,7 @@ pub struct Folder {
     /// The replicas with slices whose snapshots are due, and the one of these snapshots that has begun.
     due: BTreeSet<String>,
     saving: Option<Saving>,
-    /// The bytes of these snapshots that are to be written because the log has grown.
+    /// The work on these snapshots that is due because the log has grown, in bytes of large values.
     owed: u64,
     /// True if records were written since the last fsync.
     is_dirty: bool,
@@ -203,6 +203,8 @@ struct Root {
     found: Vec<(u64, Range<u64>)>,
     /// The bytes of its snapshot and its later records, once it is recovered.
     bytes: u64,
+    /// Its [logged events](Replica::logged_events) at the last append.
+    events: u64,
     /// The number of times that it was recovered. Its snapshot changes only afterwards.
     recoveries: u64,
     /// The number in the present log, once it has one.
@@ -359,8 +361,7 @@ impl Folder {
         if must_save {
             return self.save_all(name, replica, mark);
         }
-        // The snapshot must grow faster than the log.
-        self.save_some(name, replica, mark, 2 * (self.grown - grown))
+        self.save_some(name, replica, mark, self.grown - grown)
     }
 
     /// Appends the changes of several replicas atomically: a crash keeps all of them or none. Use it when

@@ -19,6 +19,7 @@ use super::frames::{self, Kind, Writer};
 use super::names::escaped;
 use super::{Folder, FolderError, MAX_AHEAD_BYTES, Root, SMALL, SNAPSHOT, TEMPORARY};
 use crate::codec::Codec;
+use crate::codec::range::FACT_COST;
 use crate::persist::record::WHOLE;
 use crate::persist::{Record, Recovery};
 use crate::replica::slicer::Claim;
@@ -32,14 +33,15 @@ pub(super) const TIME: usize = 1;
 /// The number of bytes after which a snapshot gets an fsync, so that the last one is short.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// The number of bytes that a slice without facts counts for. Passing over newer facts takes time too.
-const EMPTY_SLICE_BYTES: u64 = 256 << 10;
+/// The weight of the part of a slice's budget that has gone into visiting facts, and not into bytes. By its bytes alone,
+/// a snapshot of small facts would take many times as long as the large writes that it makes up for.
+const VISIT_WEIGHT: u64 = 6;
 
 /// The bytes after which a call ends, and the same for the budgets of its slices. A packed slice has few bytes, and takes
 /// as long as any other.
 const MAX_STEP_BYTES: u64 = 512 << 10;
 const MAX_STEP_BUDGET: usize = 256 << 10;
-/// It goes on until it has written this part of the bytes that the snapshot is behind the log. A huge record is made up
+/// It goes on until it has done this part of the work by which the snapshot is behind the log. A huge record is made up
 /// for in many calls, and many of them still cannot outrun the snapshot.
 const STEPS_TO_CATCH_UP: u64 = 64;
 
@@ -175,20 +177,24 @@ impl Folder {
         Ok(self.begin_saving(name, claim, record)?)
     }
 
-    /// Begins a snapshot that is due, if the replica is ready, and writes slices with at least
-    /// `min_bytes`, in this call or in the next ones. Returns the mark up to which the replica is written.
+    /// Begins a snapshot that is due, if the replica is ready, and makes up for `logged` bytes of the log, in
+    /// this call or in the next ones. Returns the mark up to which the replica is written.
     pub(super) fn save_some<D: Replicated>(
         &mut self,
         name: &str,
         replica: &mut Replica<D>,
         mut mark: Mark,
-        min_bytes: u64,
+        logged: u64,
     ) -> Result<Mark, FolderError> {
         self.abandon_stale_saving();
+        let events = replica.logged_events();
+        let before = self.roots.get_mut(name).map_or(0, |root| core::mem::replace(&mut root.events, events));
+        // The snapshot must advance faster than the log grows, even if it has to pass over each new fact.
+        let work = 2 * logged + events.saturating_sub(before).saturating_mul(FACT_COST as u64 * VISIT_WEIGHT);
         // A snapshot may wait for a long transfer, and must not make up for that in long steps.
         let max_owed = if self.is_saving() { u64::MAX } else { self.owed.max(MAX_STEP_BYTES) };
         if !self.due.is_empty() {
-            self.owed = self.owed.saturating_add(min_bytes).min(max_owed);
+            self.owed = self.owed.saturating_add(work).min(max_owed);
         }
         if self.saving.as_ref().is_some_and(|saving| saving.root != name) {
             return Ok(mark);
@@ -201,7 +207,7 @@ impl Folder {
                 let is_staging = replica.slicer.as_ref().is_some_and(|slicer| slicer.is_staging());
                 let Some(claim) = (!is_staging).then(|| capture(replica)).flatten() else { return Ok(mark) };
                 let record = replica.empty_record(mark.series.records);
-                (mark, self.owed) = (self.write(name, &record)?, self.owed.max(min_bytes));
+                (mark, self.owed) = (self.write(name, &record)?, self.owed.max(work));
                 self.begin_saving(name, claim, record)?
             }
         };
@@ -284,8 +290,8 @@ impl Folder {
         saving: &mut Saving,
         is_whole: bool,
     ) -> io::Result<bool> {
-        let (mut done, Replica { slicer, writer, .. }) = (0, replica);
-        let (min_bytes, mut spent) = (self.owed / STEPS_TO_CATCH_UP, 0);
+        let (begin, Replica { slicer, writer, .. }) = (saving.writer.len, replica);
+        let (max_owed, mut spent) = (self.owed - self.owed / STEPS_TO_CATCH_UP, 0);
         while let Some(captured) =
             slicer.as_mut().and_then(|slicer| slicer.next_slice(writer.state(), &saving.claim))
         {
@@ -299,13 +305,14 @@ impl Folder {
             let syncs = saving.writer.len - saving.synced > SYNC_BYTES;
             self.disk.write_at(&saving.file, at, &bytes, syncs)?;
             saving.synced = if syncs { saving.writer.len } else { saving.synced };
-            let cost = if bytes.is_empty() { EMPTY_SLICE_BYTES } else { bytes.len() as u64 };
-            (done, self.owed) = (done + cost, self.owed.saturating_sub(cost));
+            let visits = (captured.budget.saturating_sub(bytes.len()) as u64).saturating_mul(VISIT_WEIGHT);
+            self.owed = self.owed.saturating_sub(visits.saturating_add(bytes.len() as u64));
             if captured.slice.is_last() {
                 return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
             }
             spent = captured.budget.saturating_add(spent);
-            let is_long = done >= min_bytes && (done >= MAX_STEP_BYTES || spent >= MAX_STEP_BUDGET);
+            let is_long = self.owed <= max_owed
+                && (saving.writer.len - begin >= MAX_STEP_BYTES || spent >= MAX_STEP_BUDGET);
             // The first slice has no facts. A small state is written with the second.
             if !is_whole && at > frames::EMPTY && (is_long || self.owed == 0 && !captured.is_behind) {
                 break;
@@ -334,4 +341,59 @@ pub(super) fn whole_record<'a, D: Replicated>(
     slices.try_for_each(|slice| recovery.add_slice(slice)).ok()?;
     recovery.state().encode_into(&mut bytes);
     Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::boxed::Box;
+
+    use super::*;
+    use crate::LwwRegister;
+    use crate::kernel::DotMap;
+    use crate::persist::folder::Durability;
+    use crate::replica::LogBounds;
+    use crate::sim::SimulatedDisk;
+
+    type Texts = Replica<DotMap<u32, LwwRegister<String>>>;
+
+    /// Returns a folder that has begun the snapshot of some empty texts.
+    fn saving(len: u32) -> (Folder, Texts) {
+        let mut folder = Folder::on(Box::new(SimulatedDisk::default()), Durability::Always).unwrap();
+        let mut texts: Texts = folder.recover("texts").unwrap();
+        texts.use_slices(16 << 10);
+        texts.keep_log(LogBounds { bytes: 32 << 20, ..LogBounds::default() });
+        texts.edit_at(1, |all| (0..len).for_each(|n| all.entry(n).set(String::new())));
+        folder.least = 0;
+        while !folder.is_saving() {
+            texts.edit_at(2, |all| all.entry(0).set("a".repeat(100_000)));
+            folder.store("texts", &mut texts).unwrap();
+        }
+        (folder, texts)
+    }
+
+    #[test]
+    fn a_large_write_does_not_lengthen_the_steps_through_small_facts() {
+        let (mut folder, mut texts) = saving(50_000);
+        texts.edit_at(3, |all| all.entry(0).set("b".repeat(16 << 20)));
+        let mut steps = 0;
+        while folder.is_saving() {
+            folder.append("texts", &mut texts).unwrap();
+            steps += 1;
+        }
+        assert!((8..20).contains(&steps), "{steps}");
+    }
+
+    #[test]
+    fn ascending_keys_do_not_outrun_a_snapshot() {
+        let (mut folder, mut texts) = saving(20_000);
+        // The shortest step passes over 4,096 facts.
+        for first in (20_000..).step_by(4_200) {
+            texts.edit_at(3, |all| (first..first + 4_200).for_each(|n| all.entry(n).set("c".repeat(150))));
+            folder.append("texts", &mut texts).unwrap();
+            if !folder.is_saving() {
+                break;
+            }
+            assert!(first < 600_000, "the snapshot does not end");
+        }
+    }
 }
