@@ -109,7 +109,7 @@ impl ServeError {
 
 /// Runs a node until the process receives a signal to stop.
 pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
-    crate::system::configure_allocator();
+    crate::system::configure_allocator(options.memory);
     // In a cache, the memory for keys counts more than the speed of huge pages.
     if options.maxmemory_policy != crate::config::Policy::Noeviction {
         crate::system::disable_huge_pages();

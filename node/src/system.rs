@@ -10,6 +10,9 @@ use mimalloc::sys::{
     mi_option_purge_delay,
 };
 
+/// The limit for memory up to which threads keep their full pages.
+const MAX_SMALL_LIMIT_BYTES: u64 = 256 << 20;
+
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
 /// Unit tests have that of `allocation_counter`.
 #[cfg_attr(not(test), global_allocator)]
@@ -20,13 +23,16 @@ pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
 }
 
-/// Sets the options of the allocator. Threads that already run keep the former ones.
-pub(crate) fn configure_allocator() {
+/// Sets the options of the allocator, given the limit for memory. Threads that already run keep the former ones.
+pub(crate) fn configure_allocator(limit: Option<u64>) {
     // By default the purge delay counts four times, and free ranges below 2 MiB are never purged.
     mimalloc::option_set(mi_option_arena_purge_mult, 1);
     mimalloc::option_set(mi_option_arena_purge_min_size, 64);
-    // Threads keep their full pages. Otherwise a cache whose values grow must evict far more before pages become empty.
-    mimalloc::option_set(mi_option_page_full_retain, -1);
+    // A small cache has more room for keys if threads keep their full pages. But a thread finds the blocks that others have
+    // freed there only by a slow scan of all such pages, so a large node would pile up the buffers that it has sent.
+    if limit.is_some_and(|limit| limit <= MAX_SMALL_LIMIT_BYTES) {
+        mimalloc::option_set(mi_option_page_full_retain, -1);
+    }
 }
 
 /// Sets the time for which the allocator keeps free pages for reuse, in milliseconds. Then it *purges* them: it returns

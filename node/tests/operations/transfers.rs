@@ -75,3 +75,25 @@ fn a_new_node_and_one_behind_it_never_see_a_part_of_a_request() {
     run(&["status", &url(a), &url(b), "--wait", "60"]);
     assert!(others.iter_mut().all(|(_, client)| client.ask("DBSIZE") == ":4002"));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_reuses_the_memory_of_the_slices_that_it_has_sent() {
+    use crate::budget::peak;
+
+    let (data, [a, b, ra, rb]) = (Data::new("sent-slices"), free_ports());
+    let start = |port, redis: u16, peers: &[&str]| {
+        let options = ["--durability", "none", "--redis", &redis.to_string()];
+        (crate::log::start(&data, port, &[peers, &options].concat()), Redis::connect(redis))
+    };
+    let ((sender, mut writer), small, large) = (start(a, ra, &[]), "x".repeat(8_000), "y".repeat(100_000));
+    // These fill thousands of the allocator's pages.
+    (0..25_000).for_each(|n| assert_eq!(writer.ask(&format!("SET {n} {small}")), "+OK"));
+    let (before, (receiver, _)) = (peak(&sender), start(b, rb, &[&url(a)]));
+    for n in (0..600).take_while(|_| peak(&receiver) < before - 20) {
+        assert_eq!(writer.ask(&format!("SET large{} {large}", n % 10)), "+OK");
+        thread::sleep(std::time::Duration::from_millis(10));
+    }
+    run(&["status", &url(a), &url(b), "--wait", "120"]);
+    assert!(peak(&sender) < before + 90, "from {before} to {} MiB", peak(&sender));
+}
