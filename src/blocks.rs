@@ -186,6 +186,11 @@ impl<T> Blocks<T> {
     }
 
     #[inline]
+    pub(crate) fn only_mut(&mut self) -> Option<&mut T> {
+        if let Inner::One(element) = &mut self.0 { Some(element) } else { None }
+    }
+
+    #[inline]
     pub(crate) fn iter(&self) -> Iter<'_, T> {
         let (first, more): (&[T], &[Vec<T>]) = match &self.0 {
             Inner::One(element) => (core::slice::from_ref(element), &[]),

@@ -417,19 +417,23 @@ impl<D: Data> Replica<D> {
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         self.flush_log();
-        self.transact_as(now, undoable_on, Logging::Append, write)
+        let mut delta = DeltaOf::<D>::default();
+        let value = self.transact_as(now, undoable_on, Logging::Append, &mut delta, write)?;
+        Ok(Commit { value, delta })
     }
 
+    /// Records a transaction in an empty delta. Returning one would copy it at each level.
     #[inline]
     fn transact_as<R, E>(
         &mut self,
         now: Option<u64>,
         undoable_on: Option<u32>,
         logging: Logging,
+        delta: &mut DeltaOf<D>,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
-    ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
+    ) -> Result<R, EditError<E>> {
         if !cfg!(debug_assertions) {
-            return self.run(now, undoable_on, logging, write);
+            return self.run(now, undoable_on, logging, delta, write);
         }
         // Each closure gets its own copy of the code around it. That makes optimised writes fast,
         // and only makes other builds slow.
@@ -438,15 +442,15 @@ impl<D: Data> Replica<D> {
             result = write.take().map(|write| write(edit));
             if matches!(result, Some(Ok(_))) { Ok(()) } else { Err(()) }
         };
-        match (self.run(now, undoable_on, logging, erased), result) {
-            (Ok(Commit { delta, .. }), Some(Ok(value))) => Ok(Commit { value, delta }),
+        match (self.run(now, undoable_on, logging, delta, erased), result) {
+            (Ok(()), Some(Ok(value))) => Ok(value),
             (_, Some(Err(error))) => Err(EditError::Failed(error)),
             (Err(EditError::TooDeep), _) => Err(EditError::TooDeep),
             (Err(EditError::Full), _) => Err(EditError::Full),
             (Err(EditError::Stale), _) => Err(EditError::Stale),
             (Err(EditError::NotMillis), _) => Err(EditError::NotMillis),
             (Err(EditError::Unmerged), _) => Err(EditError::Unmerged),
-            (Ok(_) | Err(EditError::Failed(())), _) => unreachable!("the closure has run"),
+            (Ok(()) | Err(EditError::Failed(())), _) => unreachable!("the closure has run"),
         }
     }
 
@@ -456,8 +460,9 @@ impl<D: Data> Replica<D> {
         now: Option<u64>,
         undoable_on: Option<u32>,
         logging: Logging,
+        delta: &mut DeltaOf<D>,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
-    ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
+    ) -> Result<R, EditError<E>> {
         self.stop_observing_for_nobody();
         let mut growing = Growing { replica: self, is_unlogged: false };
         let Replica { writer, log, observer, slicer, .. } = &mut *growing.replica;
@@ -467,17 +472,17 @@ impl<D: Data> Replica<D> {
         writer.author.keeps_lost = keeps_lost || observer.is_some() || is_capturing;
         writer.author.undoable_on = undoable_on;
         if !log.is_on() {
-            let mut commit = writer.transact(now, write, |_| true)?;
+            let value = writer.transact(now, delta, write, |_| true)?;
             // Links cannot send this write from a log, so they reconcile states instead.
-            growing.is_unlogged = !commit.events().is_empty();
-            slicer.iter_mut().for_each(|slicer| slicer.index(writer.state(), &commit.delta));
+            growing.is_unlogged = !delta.events().is_empty();
+            slicer.iter_mut().for_each(|slicer| slicer.index(writer.state(), delta));
             if let Some(observer) = observer {
-                observer.written(writer.state(), &mut commit.delta, 0, keeps_lost);
+                observer.written(writer.state(), delta, 0, keeps_lost);
             }
-            return Ok(commit);
+            return Ok(value);
         }
         let (names, mut entry, mut is_unmerged) = (log.name_table().len(), None, false);
-        let result = writer.transact(now, write, |delta| {
+        let result = writer.transact(now, delta, write, |delta| {
             // A transaction without events has nothing to send.
             if delta.events().is_empty() {
                 return true;
@@ -492,8 +497,8 @@ impl<D: Data> Replica<D> {
             entry = encoded.map(|(entry, _)| entry);
             is_readable
         });
-        let mut commit = match result {
-            Ok(commit) => commit,
+        let value = match result {
+            Ok(value) => value,
             Err(error) => {
                 // No bytes use the names that the refused delta has added to the name table.
                 log.refused(names);
@@ -501,18 +506,18 @@ impl<D: Data> Replica<D> {
             }
         };
         if let Some(slicer) = slicer.as_mut().filter(|_| is_capturing) {
-            slicer.written(writer.state(), &mut commit.delta, keeps_lost || observer.is_some());
+            slicer.written(writer.state(), delta, keeps_lost || observer.is_some());
         }
         if let Some(entry) = entry {
             let size = entry.bytes.len();
             log.push_own(entry);
-            slicer.iter_mut().for_each(|slicer| slicer.index(writer.state(), &commit.delta));
+            slicer.iter_mut().for_each(|slicer| slicer.index(writer.state(), delta));
             if let Some(observer) = observer {
-                observer.written(writer.state(), &mut commit.delta, size, keeps_lost);
+                observer.written(writer.state(), delta, size, keeps_lost);
             }
             growing.replica.changed();
         }
-        Ok(commit)
+        Ok(value)
     }
 
     /// Applies a delta of another replica. Returns true if the state has grown.

@@ -436,8 +436,8 @@ impl<V: Element + Clone + Eq> Columns for Dots<V> {
             );
             V::write_column(events.iter().filter_map(|event| event.add.as_ref()), writer.out);
             runs(events.iter().map(|event| event.kills.len() as u64), writer.out);
-            let kills: Few<_> =
-                events.iter().flat_map(|event| &event.kills).map(|dot| writer.dot(*dot)).collect();
+            let mut kills = Few::with_capacity(events.iter().map(|event| event.kills.len()).sum());
+            events.iter().flat_map(|event| &event.kills).for_each(|dot| kills.push(writer.dot(*dot)));
             kills.chunks(BLOCK).for_each(|block| writer.dots(block));
         });
     }

@@ -204,8 +204,11 @@ impl<S: Columns> Codec for Delta<S> {
         let known = table.len();
         crate::kernel::Change::visit(self.change(), &mut |step| {
             // An event may kill facts of replicas that have no event in this delta.
-            let killed = step.kills.iter().chain(step.names).map(|dot| dot.replica());
-            table.extend(killed.filter(|id| self.events().last(*id) == 0));
+            for dot in step.kills.iter().chain(step.names) {
+                if self.events().last(dot.replica()) == 0 && table.last() != Some(&dot.replica()) {
+                    table.push(dot.replica());
+                }
+            }
         });
         table.extend(self.sweeps().flat_map(|sweep| sweep.horizon().replicas()));
         if table.len() > known {

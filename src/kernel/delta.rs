@@ -236,7 +236,9 @@ mod tests {
             write(edit);
             Ok::<(), ()>(())
         };
-        state.edit(&mut author(id), write, |_| true).unwrap().delta
+        let mut delta = Delta::default();
+        state.edit(&mut author(id), &mut delta, write, |_| true).unwrap();
+        delta
     }
 
     fn dots<V>(change: &DotsChange<V>) -> Vec<(u128, u64)> {

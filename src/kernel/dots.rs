@@ -10,6 +10,7 @@ use core::fmt;
 use smallvec::SmallVec;
 
 use super::change::{DotsChange, Event};
+use super::context::Context;
 use super::settling::Sweeping;
 use super::{
     Applying, Capturing, DotStore, Earlier, Edit, EditContext, Editable, Merging, Reverting, Selection,
@@ -466,6 +467,26 @@ impl<V: Clone + Eq> Dots<V> {
         change.keep(killed, cx);
         tag
     }
+
+    /// Applies a change that is one new event, and kills exactly the facts here: one or none. Most
+    /// changes are such. Returns false for any other, which is left as it is.
+    #[inline]
+    fn apply_replacement(&mut self, change: &mut DotsChange<V>, applying: &mut Applying<'_>) -> bool {
+        let Context { names, ahead, .. } = applying.context;
+        let Some(Event { dot, add, kills }) = change.events.only_mut() else { return false };
+        let kills_all = match (self.facts.only(), &kills[..]) {
+            (Some((old, _)), [victim]) => names.dot(*old) == *victim,
+            _ => self.is_empty() && kills.is_empty(),
+        };
+        if !kills_all || !applying.fresh.contains(*dot) {
+            return false;
+        }
+        // A dead fact stays in its event, since dropping it may panic. No sweep removes a new one.
+        let new = names.tag(*dot).filter(|_| !ahead.contains(*dot)).and_then(|tag| Some((tag, add.take()?)));
+        let _dead = core::mem::replace(&mut self.facts, new.map_or_default(Blocks::one));
+        applying.applied.push(*dot);
+        true
+    }
 }
 
 impl<V: Clone + Eq> DotStore for Dots<V> {
@@ -482,6 +503,9 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
     }
 
     fn apply(&mut self, mut change: Self::Change, applying: &mut Applying<'_>) {
+        if self.apply_replacement(&mut change, applying) {
+            return;
+        }
         drop(change.events.take_out(|event| !applying.fresh.contains(event.dot)));
         change.events.for_each_mut(|event| {
             // A dead fact stays in its event, since dropping it may panic.

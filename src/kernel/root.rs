@@ -37,8 +37,8 @@ pub type DeltaOf<D> = <<D as Data>::State as Crdt>::Delta;
 /// A state that a [`Replica`](crate::Replica) can write to: a [`Causal`], or a plain value that is
 /// [`Versioned`](crate::kernel::Versioned). It dereferences to its data.
 pub trait Root: Crdt<Delta: Events> + Deref<Target: Editable> + Clone + 'static {
-    /// Runs `write` as one transaction. `admit` sees the delta before the transaction takes effect,
-    /// and returns false to refuse a delta that nests too deep.
+    /// Runs `write` as one transaction, and records it in `delta`, which is empty. `admit` sees the
+    /// delta before the transaction takes effect, and returns false to refuse one that nests too deep.
     ///
     /// A transaction that fails, panics or is refused is undone: the state is as before, and no dot
     /// is used up.
@@ -47,14 +47,15 @@ pub trait Root: Crdt<Delta: Events> + Deref<Target: Editable> + Clone + 'static 
     ///
     /// # Errors
     ///
-    /// [`EditError`]; the state is as before.
+    /// [`EditError`]; the state is as before, and the delta must not be used.
     #[doc(hidden)]
     fn edit<R, E>(
         &mut self,
         author: &mut Author,
+        delta: &mut Self::Delta,
         write: impl FnOnce(&mut Handle<'_, Self::Target>) -> Result<R, E>,
         admit: impl FnOnce(&Self::Delta) -> bool,
-    ) -> Result<Commit<R, Self::Delta>, EditError<E>>;
+    ) -> Result<R, EditError<E>>;
 
     /// Returns the events of this state.
     fn version(&self) -> &Version;

@@ -13,7 +13,7 @@ use super::context::Context;
 use super::edit::{Author, EditContext};
 use super::unwinding::guarded;
 use super::{
-    ApplyError, Causal, Change, Commit, Delta, DotStore, EditError, Full, Handle, MAX_DEPTH, Root, Selection,
+    ApplyError, Causal, Change, Delta, DotStore, EditError, Full, Handle, MAX_DEPTH, Root, Selection,
     Settled, Sweeps,
 };
 use crate::causality::{Names, ReplicaId, Version};
@@ -143,9 +143,10 @@ impl<S: DotStore + 'static> Root for Causal<S> {
     fn edit<R, E>(
         &mut self,
         author: &mut Author,
+        delta: &mut Delta<S>,
         write: impl FnOnce(&mut Handle<'_, S>) -> Result<R, E>,
         admit: impl FnOnce(&Delta<S>) -> bool,
-    ) -> Result<Commit<R, Delta<S>>, EditError<E>> {
+    ) -> Result<R, EditError<E>> {
         // Dots in `ahead` count, too. They were used by events that this state has never seen or
         // has forgotten.
         let first = self.context.last_of(author.replica()) + 1;
@@ -153,8 +154,7 @@ impl<S: DotStore + 'static> Root for Causal<S> {
         let Causal { context: Context { names, seen, horizon, .. }, store } = &mut *named.state;
         let horizon = Some(&*horizon).filter(|horizon| !horizon.is_empty());
         let cx = EditContext::new(author, names, (seen, horizon), named.slot, first);
-        let mut delta = Delta::default();
-        let mut transaction = Transaction { author, store, delta: &mut delta, cx };
+        let mut transaction = Transaction { author, store, delta, cx };
         let run = |transaction: &mut Transaction<'_, S>| transaction.run(write, admit);
         let value = guarded(&mut transaction, run, Transaction::undo_after_panic)?;
         let (minted, has_killed) = transaction.close();
@@ -167,7 +167,7 @@ impl<S: DotStore + 'static> Root for Causal<S> {
             delta.change.forget();
             author.is_unreported = false;
         }
-        Ok(Commit { value, delta })
+        Ok(value)
     }
 
     fn version(&self) -> &Version {

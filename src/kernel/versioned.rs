@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use core::ops::Deref;
 
 use super::unwinding::guarded;
-use super::{ApplyError, Author, Commit, Draft, EditContext, EditError, Events, Full, Handle, Plain, Root};
+use super::{ApplyError, Author, Draft, EditContext, EditError, Events, Full, Handle, Plain, Root};
 use crate::causality::{Dot, ReplicaId, Version};
 use crate::lattice::{Crdt, Lattice};
 
@@ -200,15 +200,17 @@ impl<T: Plain + 'static> Root for Versioned<T> {
     fn edit<R, E>(
         &mut self,
         author: &mut Author,
+        delta: &mut Self::Delta,
         write: impl FnOnce(&mut Handle<'_, T>) -> Result<R, E>,
         admit: impl FnOnce(&Self::Delta) -> bool,
-    ) -> Result<Commit<R, Self::Delta>, EditError<E>> {
+    ) -> Result<R, EditError<E>> {
         let (draft, cx) = (T::Change::default(), EditContext::plain(author));
         let mut transaction = Transaction { state: self, draft, delta: None, cx, author };
         let run = |transaction: &mut Transaction<'_, T>| transaction.run(write, admit);
         let value = guarded(&mut transaction, run, Transaction::undo)?;
         transaction.close();
-        Ok(Commit { value, delta: transaction.delta.take().unwrap_or_default() })
+        *delta = transaction.delta.take().unwrap_or_default();
+        Ok(value)
     }
 
     fn version(&self) -> &Version {

@@ -132,8 +132,11 @@ impl Hand {
         state: &mut T,
         write: impl FnOnce(&mut Handle<'_, T::Target>) -> R,
     ) -> T::Delta {
+        let mut delta = T::Delta::default();
         // Nothing encodes these deltas for a link, so their depth is not checked further.
-        state.edit(&mut self.author, |edit| Ok(write(edit)), |_| true).unwrap_or_else(EditError::raise).delta
+        let written = state.edit(&mut self.author, &mut delta, |edit| Ok(write(edit)), |_| true);
+        written.unwrap_or_else(EditError::raise);
+        delta
     }
 }
 

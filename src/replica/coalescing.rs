@@ -10,7 +10,7 @@
 
 use super::{Growing, Replica};
 use crate::causality::Version;
-use crate::kernel::{Commit, Data, DeltaOf, EditError, Events, Handle, MAX_DEPTH};
+use crate::kernel::{Data, DeltaOf, EditError, Events, Handle, MAX_DEPTH};
 use crate::lattice::Lattice;
 
 /// The way of a transaction's delta into the log.
@@ -68,7 +68,8 @@ impl<D: Data> Replica<D> {
             self.flush_log();
             Logging::Append
         };
-        let Commit { value, delta } = self.transact_as(Some(now), None, logging, write)?;
+        let mut delta = DeltaOf::<D>::default();
+        let value = self.transact_as(Some(now), None, logging, &mut delta, write)?;
         let events = delta.events().clone();
         if logging == Logging::Coalesce && !events.is_empty() {
             self.coalesce(delta);

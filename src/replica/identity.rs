@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use crate::causality::{Dot, HybridClock, ReplicaId, Ticks};
 use crate::codec::{DecodeError, Element, Input, Output, Shape};
-use crate::kernel::{Author, Commit, EditError, Handle, Root};
+use crate::kernel::{Author, EditError, Handle, Root};
 
 /// The number of events after which a replica takes a new id. A million million more are left for
 /// the transaction that exceeds it.
@@ -154,9 +154,10 @@ impl<T: Root> Writer<T> {
     pub(crate) fn transact<R, E>(
         &mut self,
         now: Option<u64>,
+        delta: &mut T::Delta,
         write: impl FnOnce(&mut Handle<'_, T::Target>) -> Result<R, E>,
         admit: impl FnOnce(&T::Delta) -> bool,
-    ) -> Result<Commit<R, T::Delta>, EditError<E>> {
+    ) -> Result<R, EditError<E>> {
         if now.is_some_and(|now| now > Ticks::LAST_MILLIS) {
             return Err(EditError::NotMillis);
         }
@@ -165,7 +166,7 @@ impl<T: Root> Writer<T> {
         // The identity is also updated after a panic, since some writes may remain.
         let book = Bookkeeping(self);
         let Writer { state, author, .. } = &mut *book.0;
-        state.edit(author, write, admit)
+        state.edit(author, delta, write, admit)
     }
 
     /// Checks now, rather than at the next write, whether a new id is needed.

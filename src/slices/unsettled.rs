@@ -105,7 +105,8 @@ impl<K: Ord + Clone> Unsettled<K> {
                     self.recent.push((key.clone(), place));
                 }
             }
-            if !self.places.is_empty() {
+            // A solid change adds facts, and is recognised faster.
+            if !self.places.is_empty() && !change.is_solid() {
                 let mut adds = false;
                 change.visit(&mut |step| adds |= step.adds);
                 self.shrunk.extend((!adds).then(|| key.clone()));
