@@ -208,6 +208,9 @@ impl Cluster {
     /// Ends the questions that have enough answers, that will get no more, or whose time is over. An
     /// answer counts once this node covers the version in it.
     pub(super) fn end_quorum_waits(&mut self, keys: &Keyspace) {
+        if self.quorum_waits.due.is_empty() {
+            return;
+        }
         for number in std::mem::take(&mut self.quorum_waits.due) {
             let Some(wait) = self.quorum_waits.open.get(&number) else { continue };
             let is_here =

@@ -189,6 +189,9 @@ impl Cluster {
     /// Takes the first reports of peers, and drops the targets that are reached. It is called in each iteration, so that
     /// the beginning and the end of a join are stored with its data.
     pub(super) fn update_targets(&mut self, keys: &Keyspace) {
+        if self.readiness.targets.is_empty() && self.links.all.values().all(|open| open.has_reported) {
+            return;
+        }
         let mut reports = Vec::new();
         for open in self.links.all.values_mut().filter(|open| !open.has_reported) {
             open.has_reported = open.links.iter().all(Link::has_peer_version);

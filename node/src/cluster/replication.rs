@@ -97,6 +97,13 @@ pub(super) struct Links {
     transfers: BTreeMap<(String, bool), u64>,
 }
 
+impl Links {
+    /// Returns true if received frames wait for their link.
+    fn is_holding(&self) -> bool {
+        self.all.values().any(|open| !open.held.is_empty())
+    }
+}
+
 /// The progress of a transfer of the keys.
 pub(crate) struct Progress {
     pub(crate) node: String,
@@ -322,6 +329,9 @@ impl Cluster {
     /// Resumes each link that waits for a merge, or else handles its next frame that was held back. So it
     /// can send between two frames.
     pub(super) fn handle_held(&mut self, keys: &mut Keyspace) {
+        if !self.links.is_holding() {
+            return;
+        }
         let all = self.links.all.iter();
         let holding: Vec<_> =
             all.flat_map(|(number, open)| open.held.keys().map(|link| (*number, *link))).collect();
@@ -383,23 +393,27 @@ impl Cluster {
     /// Passes frames to the connections, as many as there is room for. Links send only durable events.
     pub(crate) fn send(&mut self, keys: &mut Keyspace, outbox: &mut impl Outbox) {
         let (broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
-        let [messages, broadcasts] = [true, false].map(|is_message| -> Vec<Arc<[u8]>> {
-            let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
-            frames.map(|frame| frame.encode().into()).collect()
-        });
         let rounds: Vec<_> = std::mem::take(&mut self.expiry.questions);
         self.links.is_late = false;
         self.keep_no_large_write_for_absent(keys);
         self.shorten_logs(keys);
         self.report_shards(keys);
         self.apply_backpressure(keys);
+        if self.links.all.is_empty() {
+            self.links.batching = Batching::default();
+            return;
+        }
+        let [messages, broadcasts] = [true, false].map(|is_message| -> Vec<Arc<[u8]>> {
+            let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
+            frames.map(|frame| frame.encode().into()).collect()
+        });
         // Clients of this node or of a peer may wait for the writes, and a transfer is slow enough.
         let is_awaited = self.waiting() > 0
             || !messages.is_empty()
             || self.links.all.values().any(|open| !open.urgent.is_empty() || !open.owed.is_empty())
             || keys.busy().next().is_some();
         let logged = Logged { events: keys.logged_events(), bytes: keys.logged_bytes() };
-        let is_held = self.links.batching.hold(self.uptime, logged, is_awaited || self.links.all.is_empty());
+        let is_held = self.links.batching.hold(self.uptime, logged, is_awaited);
         for (&connection, open) in &mut self.links.all {
             // Without the list, a new node would take itself and this peer for all members, or for a
             // quorum.
@@ -564,8 +578,7 @@ impl Cluster {
 
     /// Returns the monotonic time at which there is work, if nothing happens before.
     pub(crate) fn poll_timeout(&self, outbox: &impl Outbox) -> Option<u64> {
-        let is_holding = self.links.all.values().any(|open| !open.held.is_empty());
-        if self.links.is_late || self.expiry.is_purging() || is_holding {
+        if self.links.is_late || self.expiry.is_purging() || self.links.is_holding() {
             return Some(0);
         }
         if let Some(at) = self.links.batching.timeout() {

@@ -78,9 +78,6 @@ impl Db {
     pub(crate) fn take_ready_queues(&mut self) -> Vec<Queue> {
         let queues = &self.blocking.queues;
         let Some(keys) = self.keys.take_ready() else { return queues.keys().cloned().collect() };
-        if keys.is_empty() {
-            return Vec::new();
-        }
         let (mut ready, mut seen) = (Vec::new(), HashSet::new());
         for key in &keys {
             let first = Queue { key: key.clone(), group: None };

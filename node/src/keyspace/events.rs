@@ -100,6 +100,11 @@ impl Keyspace {
         self.events.has_waiters = has_waiters;
     }
 
+    /// Returns true if a key may have gained members.
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.events.ready.is_empty() || self.events.are_all_ready
+    }
+
     /// Takes the keys that have gained members; `None` if any key may have.
     pub(crate) fn take_ready(&mut self) -> Option<Vec<Blob>> {
         let ready = std::mem::take(&mut self.events.ready);

@@ -241,8 +241,8 @@ impl EventLoop {
     }
 
     fn notice_pause(&mut self, now: Instant) {
-        let late = now.saturating_duration_since(self.tick_at);
-        if late >= MIN_PAUSE {
+        if now >= self.tick_at + MIN_PAUSE {
+            let late = now - self.tick_at;
             self.tick_at = Instant::now();
             self.db.cluster.set_uptime(self.uptime());
             let suspended = late.saturating_sub(thread_time().saturating_sub(self.tick_cpu));

@@ -75,10 +75,8 @@ impl Clients {
     /// come first. `own` is the slot and the reply of a client that is taken out, and may get notifications.
     pub(super) fn serve_blocked(&mut self, db: &mut Db, mut own: Option<(usize, &mut Reply)>) {
         // Serving a client may write to other keys for which clients wait.
-        while let queues = db.take_ready_queues()
-            && !queues.is_empty()
-        {
-            for queue in queues {
+        while db.keys.has_ready() {
+            for queue in db.take_ready_queues() {
                 let (key, group) = (&queue.key, queue.group.clone().map(StreamWait::Group));
                 // The requests that travel to the leader have taken no members yet.
                 let view = db.keys.get(key).map(|entry| entry.view()).filter(|view| view.stream().is_none());

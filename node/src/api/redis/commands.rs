@@ -157,7 +157,7 @@ pub(super) fn run(call: &mut Call<'_>) {
 
 fn try_run(call: &mut Call<'_>) -> Outcome {
     let name = call.args[0];
-    let is_same = |found: &&Command| found.name.as_bytes().eq_ignore_ascii_case(name);
+    let is_same = |found: &&Command| found.is_named(name);
     call.session.found = call.session.found.filter(is_same).or_else(|| find(name));
     let Some(command) = call.session.found.filter(|command| command.accepts(call.args)) else {
         // A web page can make a browser send requests to this port, but it cannot choose their

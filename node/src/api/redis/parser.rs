@@ -158,7 +158,10 @@ impl Reader {
             self.at += len + 2;
             (self.len, self.missing) = (None, self.missing - 1);
         }
-        Ok(Some(self.parts.iter().map(|part| &self.input[part.clone()]).collect()))
+        // `collect` would build the parts elsewhere, and copy them.
+        let mut parts = Parts::with_capacity(self.parts.len());
+        self.parts.iter().for_each(|part| parts.push(&self.input[part.clone()]));
+        Ok(Some(parts))
     }
 
     /// Takes the request after a complete one, if it has arrived and is wanted.

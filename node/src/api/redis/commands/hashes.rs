@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
     read("hexists", 3, ONE, exists),
     read("hstrlen", 3, ONE, value_len),
     write("hdel", -3, ONE, delete).with(Flags::FREES).resets(REMOVES_MEMBERS),
-    write("hincrby", 4, ONE, add_whole).resets(ADDS),
+    write("hincrby", 4, ONE, add_whole).resets(ADDS).with(Flags::QUICK),
     write("hincrbyfloat", 4, ONE, add_real).resets(ADDS),
     read("hrandfield", -2, ONE, any),
 ];

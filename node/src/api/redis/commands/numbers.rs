@@ -4,12 +4,13 @@ use super::{ADDS, Call, Command, Flags, ONE, Outcome, whole, write};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE, |call| add_whole(call, 1)).with(Flags::QUICK).resets(ADDS),
-    write("decr", 2, ONE, |call| add_whole(call, -1)).resets(ADDS),
+    write("decr", 2, ONE, |call| add_whole(call, -1)).with(Flags::QUICK).resets(ADDS),
     write("incrby", 3, ONE, |call| add_whole(call, whole(call.args[2])?)).with(Flags::QUICK).resets(ADDS),
     write("decrby", 3, ONE, |call| {
         let less = whole(call.args[2])?;
         add_whole(call, less.checked_neg().ok_or("ERR decrement would overflow")?)
     })
+    .with(Flags::QUICK)
     .resets(ADDS),
     write("incrbyfloat", 3, ONE, add_real).resets(ADDS),
 ];

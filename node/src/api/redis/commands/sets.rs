@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("sadd", -3, ONE, add).with(Flags::QUICK),
     write("srem", -3, ONE, remove).with(Flags::FREES),
     read("scard", 2, ONE, len),
-    read("sismember", 3, ONE, contains),
+    read("sismember", 3, ONE, contains).with(Flags::QUICK),
     read("smismember", -3, ONE, contains_each),
     read("smembers", 2, ONE, members),
     read("srandmember", -2, ONE, any),

@@ -227,6 +227,11 @@ impl Command {
             }
     }
 
+    /// Returns true if a word is its name, in upper or lower case.
+    pub(super) fn is_named(&self, word: &[u8]) -> bool {
+        self.name.len() == word.len() && self.name.bytes().eq(word.iter().map(u8::to_ascii_lowercase))
+    }
+
     pub(super) const fn resets(self, resets: Resets) -> Self {
         Command { resets, ..self }
     }
