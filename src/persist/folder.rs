@@ -131,6 +131,8 @@ pub struct Folder {
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
+    /// See [`set_spare_log_bytes`](Self::set_spare_log_bytes).
+    spare: u64,
     /// The bounds of the in-memory logs of the replicas that are recovered.
     log_bounds: LogBounds,
     /// The replicas with slices whose snapshots are due, and the one of these snapshots that has begun.
@@ -310,6 +312,13 @@ impl Folder {
     /// small replicas are written less often, and a recovery takes more time.
     pub fn set_min_log_bytes(&mut self, bytes: u64) {
         self.least = bytes;
+    }
+
+    /// Sets the size up to which the log may grow faster than a snapshot [in slices](Replica::use_slices); 0 by
+    /// default. Beyond it, an [`append`](Self::append) writes twice as many bytes of the snapshot as of the log,
+    /// which takes long if large values are written beside many small ones.
+    pub fn set_spare_log_bytes(&mut self, bytes: u64) {
+        self.spare = bytes;
     }
 
     /// Sets the bounds of the in-memory [log](Replica::keep_log) with which replicas are

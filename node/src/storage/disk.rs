@@ -379,6 +379,9 @@ impl Disk {
                 return Err(error);
             }
             (self.sync_at, self.synced_bytes) = (None, logged);
+            if folder.is_saving() {
+                folder.set_spare_log_bytes(self.data.as_deref().map_or(0, free_bytes) / 4);
+            }
             if let [only] = keys.shards() {
                 let before = std::mem::replace(&mut self.synced_events, only.logged_events());
                 let size =

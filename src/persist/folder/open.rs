@@ -113,6 +113,7 @@ impl Folder {
             carried: 0,
             snapshots: 0,
             least: SMALL,
+            spare: 0,
             log_bounds: LogBounds::default(),
             due: BTreeSet::new(),
             saving: None,

@@ -36,6 +36,8 @@ const SYNC_BYTES: u64 = 4 << 20;
 /// The weight of the part of a slice's budget that has gone into visiting facts, and not into bytes. By its bytes alone,
 /// a snapshot of small facts would take many times as long as the large writes that it makes up for.
 const VISIT_WEIGHT: u64 = 6;
+/// The least weight in a slice that has only passed over newer facts. Without one, a step would pass over all.
+const MIN_EMPTY_WEIGHT: u64 = 2;
 
 /// The bytes after which a call ends, and the same for the budgets of its slices. A packed slice has few bytes, and takes
 /// as long as any other.
@@ -190,7 +192,8 @@ impl Folder {
         let events = replica.logged_events();
         let before = self.roots.get_mut(name).map_or(0, |root| core::mem::replace(&mut root.events, events));
         // The snapshot must advance faster than the log grows, even if it has to pass over each new fact.
-        let work = 2 * logged + events.saturating_sub(before).saturating_mul(FACT_COST as u64 * VISIT_WEIGHT);
+        let visits = events.saturating_sub(before).saturating_mul(FACT_COST as u64 * self.visit_weight());
+        let work = visits.saturating_add(2 * logged);
         // A snapshot may wait for a long transfer, and must not make up for that in long steps.
         let max_owed = if self.is_saving() { u64::MAX } else { self.owed.max(MAX_STEP_BYTES) };
         if !self.due.is_empty() {
@@ -213,6 +216,11 @@ impl Folder {
         };
         self.write_slices(name, replica, saving, false)?;
         Ok(mark)
+    }
+
+    /// Returns 0 once the log has used its spare room. Then only bytes count, or the log could fill the disk.
+    fn visit_weight(&self) -> u64 {
+        if self.grown < self.spare { VISIT_WEIGHT } else { 0 }
     }
 
     /// Writes a whole snapshot now. Slices take three times as long, but no copy of a large state in memory.
@@ -305,7 +313,8 @@ impl Folder {
             let syncs = saving.writer.len - saving.synced > SYNC_BYTES;
             self.disk.write_at(&saving.file, at, &bytes, syncs)?;
             saving.synced = if syncs { saving.writer.len } else { saving.synced };
-            let visits = (captured.budget.saturating_sub(bytes.len()) as u64).saturating_mul(VISIT_WEIGHT);
+            let weight = self.visit_weight().max(if bytes.is_empty() { MIN_EMPTY_WEIGHT } else { 0 });
+            let visits = (captured.budget.saturating_sub(bytes.len()) as u64).saturating_mul(weight);
             self.owed = self.owed.saturating_sub(visits.saturating_add(bytes.len() as u64));
             if captured.slice.is_last() {
                 return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
@@ -363,7 +372,7 @@ mod tests {
         texts.use_slices(16 << 10);
         texts.keep_log(LogBounds { bytes: 32 << 20, ..LogBounds::default() });
         texts.edit_at(1, |all| (0..len).for_each(|n| all.entry(n).set(String::new())));
-        folder.least = 0;
+        (folder.least, folder.spare) = (0, u64::MAX);
         while !folder.is_saving() {
             texts.edit_at(2, |all| all.entry(0).set("a".repeat(100_000)));
             folder.store("texts", &mut texts).unwrap();
@@ -372,15 +381,18 @@ mod tests {
     }
 
     #[test]
-    fn a_large_write_does_not_lengthen_the_steps_through_small_facts() {
-        let (mut folder, mut texts) = saving(50_000);
-        texts.edit_at(3, |all| all.entry(0).set("b".repeat(16 << 20)));
-        let mut steps = 0;
-        while folder.is_saving() {
-            folder.append("texts", &mut texts).unwrap();
-            steps += 1;
+    fn a_large_write_lengthens_the_steps_through_small_facts_only_without_spare_room() {
+        for (spare, expected) in [(20 << 20, 8..20), (10 << 20, 1..4)] {
+            let (mut folder, mut texts) = saving(50_000);
+            folder.set_spare_log_bytes(spare);
+            texts.edit_at(3, |all| all.entry(0).set("b".repeat(16 << 20)));
+            let mut steps = 0;
+            while folder.is_saving() {
+                folder.append("texts", &mut texts).unwrap();
+                steps += 1;
+            }
+            assert!(expected.contains(&steps), "{steps} steps with {spare} bytes");
         }
-        assert!((8..20).contains(&steps), "{steps}");
     }
 
     #[test]
