@@ -102,8 +102,10 @@ impl<T> Many<T> {
             sum.total += (sum.amount)(&element);
         }
         let (block, at) = self.make_room(place);
-        if at >= MAX_APPENDED && at == self.blocks[block].len() {
-            self.blocks.insert(block + 1, Vec::from([element]));
+        if at >= MAX_APPENDED {
+            // A few elements may follow, such as the increments of another writer.
+            let next = core::iter::once(element).chain(self.blocks[block].drain(at..)).collect();
+            self.blocks.insert(block + 1, next);
         } else {
             self.blocks[block].insert(at, element);
         }
@@ -507,6 +509,15 @@ mod tests {
             assert!(many.len > 1 && many.blocks.iter().all(|block| !block.is_empty()));
             assert_eq!(many.len, many.blocks.iter().map(Vec::len).sum::<usize>());
         }
+    }
+
+    #[test]
+    fn a_block_stays_short_if_it_grows_before_its_last_element() {
+        let mut blocks = Blocks::one(u32::MAX);
+        (0..20_000).for_each(|n| blocks.insert(blocks.find(|other| other.cmp(&n)).unwrap_err(), n));
+        assert!(blocks.iter().copied().eq((0..20_000).chain([u32::MAX])));
+        let Inner::Other(Pointer(Some(many))) = &blocks.0 else { unreachable!() };
+        assert!(many.blocks.iter().all(|block| block.len() <= MAX_APPENDED + MOST));
     }
 
     proptest! {
