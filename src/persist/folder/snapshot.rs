@@ -65,6 +65,8 @@ pub(super) struct Saving {
     record: Option<Vec<u8>>,
     /// The length of the file at its last fsync.
     synced: u64,
+    /// The cost of passing over the facts that were written since the last step. It does not count for the next one.
+    new_visits: u64,
 }
 
 impl Folder {
@@ -192,8 +194,8 @@ impl Folder {
         let events = replica.logged_events();
         let before = self.roots.get_mut(name).map_or(0, |root| core::mem::replace(&mut root.events, events));
         // The snapshot must advance faster than the log grows, even if it has to pass over each new fact.
-        let visits = events.saturating_sub(before).saturating_mul(FACT_COST as u64 * self.visit_weight());
-        let work = visits.saturating_add(2 * logged);
+        let visits = events.saturating_sub(before).saturating_mul(FACT_COST as u64);
+        let work = visits.saturating_mul(self.visit_weight()).saturating_add(2 * logged);
         // A snapshot may wait for a long transfer, and must not make up for that in long steps.
         let max_owed = if self.is_saving() { u64::MAX } else { self.owed.max(MAX_STEP_BYTES) };
         if !self.due.is_empty() {
@@ -202,7 +204,7 @@ impl Folder {
         if self.saving.as_ref().is_some_and(|saving| saving.root != name) {
             return Ok(mark);
         }
-        let saving = match self.saving.take() {
+        let mut saving = match self.saving.take() {
             Some(saving) => saving,
             None if !self.due.contains(name) || self.ahead >= MAX_AHEAD_BYTES => return Ok(mark),
             None => {
@@ -214,6 +216,7 @@ impl Folder {
                 self.begin_saving(name, claim, record)?
             }
         };
+        saving.new_visits = visits;
         self.write_slices(name, replica, saving, false)?;
         Ok(mark)
     }
@@ -258,6 +261,7 @@ impl Folder {
             writer,
             record: Some(record.bytes),
             synced: 0,
+            new_visits: 0,
         })
     }
 
@@ -318,6 +322,10 @@ impl Folder {
             self.owed = self.owed.saturating_sub(visits.saturating_add(bytes.len() as u64));
             if captured.slice.is_last() {
                 return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
+            }
+            if bytes.is_empty() && saving.new_visits > 0 {
+                saving.new_visits = saving.new_visits.saturating_sub(captured.budget as u64);
+                continue;
             }
             spent = captured.budget.saturating_add(spent);
             let is_long = self.owed <= max_owed
@@ -397,15 +405,19 @@ mod tests {
 
     #[test]
     fn ascending_keys_do_not_outrun_a_snapshot() {
-        let (mut folder, mut texts) = saving(20_000);
-        // The shortest step passes over 4,096 facts.
-        for first in (20_000..).step_by(4_200) {
-            texts.edit_at(3, |all| (first..first + 4_200).for_each(|n| all.entry(n).set("c".repeat(150))));
-            folder.append("texts", &mut texts).unwrap();
-            if !folder.is_saving() {
-                break;
+        for (spare, len) in [(u64::MAX, 150), (0, 1)] {
+            let (mut folder, mut texts) = saving(20_000);
+            folder.set_spare_log_bytes(spare);
+            // The shortest step passes over 4,096 facts.
+            for first in (20_000..).step_by(4_200) {
+                texts
+                    .edit_at(3, |all| (first..first + 4_200).for_each(|n| all.entry(n).set("c".repeat(len))));
+                folder.append("texts", &mut texts).unwrap();
+                if !folder.is_saving() {
+                    break;
+                }
+                assert!(first < 600_000, "the snapshot does not end with {spare} spare bytes");
             }
-            assert!(first < 600_000, "the snapshot does not end");
         }
     }
 }
