@@ -17,7 +17,7 @@ use super::{
     Settled, Settling, Translation,
 };
 use crate::blocks::{Blocks, Few, Place};
-use crate::causality::{Dot, Names, Tag, Version};
+use crate::causality::{Dot, Names, ReplicaId, Tag, Version};
 use crate::counts::compared;
 
 /// A leaf of a dot store: live facts, each with the dot of its event.
@@ -132,6 +132,14 @@ impl<V> Dots<V> {
     /// Returns the live facts with their dots, in order. `names` are those of the root.
     pub(crate) fn with_dots<'a>(&'a self, names: &'a Names) -> impl ExactSizeIterator<Item = (Dot, &'a V)> {
         self.facts.iter().map(|(tag, value)| (names.dot(*tag), value))
+    }
+
+    /// Returns the replicas that have live facts here, in order. `O(log n)` for each.
+    pub(crate) fn writers<'a>(&'a self, names: &'a Names) -> impl Iterator<Item = ReplicaId> {
+        let writer_at = |place| self.facts.get(place).map(|(tag, _)| names.id(tag.slot()));
+        core::iter::successors(writer_at((0, 0)), move |last| {
+            writer_at(self.facts.find(|(tag, _)| names.id(tag.slot()).cmp(last).then(Ordering::Less)).err()?)
+        })
     }
 
     /// Returns the fact of an event, if it is live here.
@@ -401,6 +409,48 @@ impl<V: Clone + Eq> Edit<'_, Dots<V>> {
 }
 
 impl<V: Clone + Eq> Dots<V> {
+    /// [Applies](DotStore::apply) a change, and returns the facts that it has killed. `added` sees each new fact,
+    /// also one that the same change kills, and must not panic. A type can keep a sum up to date with them.
+    pub fn apply_and_report(
+        &mut self,
+        mut change: DotsChange<V>,
+        applying: &mut Applying<'_>,
+        mut added: impl FnMut(&V),
+    ) -> impl ExactSizeIterator<Item = V> {
+        drop(change.events.take_out(|event| !applying.fresh.contains(event.dot)));
+        change.events.for_each_mut(|event| {
+            // A dead fact stays in its event, since dropping it may panic.
+            if event.add.is_some()
+                && !applying.context.ahead.contains(event.dot)
+                && let Some(tag) = applying.context.names.tag(event.dot)
+                && let Some(value) = event.add.take()
+            {
+                added(&value);
+                self.insert(&applying.context.names, tag, value);
+            }
+        });
+        // Facts first and kills after them: within one group, an event may kill a fact with a
+        // greater dot.
+        let Applying { context, fresh, killed, sweeping, .. } = applying;
+        let (names, mut dead) = (&context.names, Few::new());
+        // Starting at the end moves nothing if all of them are removed.
+        for victim in change.events.iter().flat_map(|event| event.kills.iter().rev()) {
+            let fact = names.tag(*victim).and_then(|tag| self.remove(names, tag));
+            if fact.is_none() && !context.seen.contains(*victim) && !fresh.contains(*victim) {
+                killed.push(*victim);
+            }
+            dead.extend(fact);
+        }
+        if !sweeping.is_empty() && !self.is_empty() {
+            let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
+            let horizons = distinct(events.map(|sweeping| sweeping.horizon).collect());
+            horizons.into_iter().for_each(|horizon| dead.extend(self.sweep(horizon, names)));
+        }
+        // Dropping a value may panic. By then everything is done here.
+        change.events.iter().for_each(|event| applying.applied.push(event.dot));
+        dead.into_iter().map(|(_, value)| value)
+    }
+
     /// Removes all facts, in types that [combine](Self::fold) settled ones. This also removes those
     /// that were combined here and are still several elsewhere.
     pub fn clear_folded(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) {
@@ -503,39 +553,9 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
     }
 
     fn apply(&mut self, mut change: Self::Change, applying: &mut Applying<'_>) {
-        if self.apply_replacement(&mut change, applying) {
-            return;
+        if !self.apply_replacement(&mut change, applying) {
+            drop(self.apply_and_report(change, applying, |_| {}));
         }
-        drop(change.events.take_out(|event| !applying.fresh.contains(event.dot)));
-        change.events.for_each_mut(|event| {
-            // A dead fact stays in its event, since dropping it may panic.
-            if event.add.is_some()
-                && !applying.context.ahead.contains(event.dot)
-                && let Some(tag) = applying.context.names.tag(event.dot)
-                && let Some(value) = event.add.take()
-            {
-                self.insert(&applying.context.names, tag, value);
-            }
-        });
-        // Facts first and kills after them: within one group, an event may kill a fact with a
-        // greater dot.
-        let Applying { context, fresh, killed, sweeping, .. } = applying;
-        let (names, mut dead) = (&context.names, Few::new());
-        // Starting at the end moves nothing if all of them are removed.
-        for victim in change.events.iter().flat_map(|event| event.kills.iter().rev()) {
-            let fact = names.tag(*victim).and_then(|tag| self.remove(names, tag));
-            if fact.is_none() && !context.seen.contains(*victim) && !fresh.contains(*victim) {
-                killed.push(*victim);
-            }
-            dead.extend(fact);
-        }
-        if !sweeping.is_empty() && !self.is_empty() {
-            let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
-            let horizons = distinct(events.map(|sweeping| sweeping.horizon).collect());
-            horizons.into_iter().for_each(|horizon| dead.extend(self.sweep(horizon, names)));
-        }
-        // Dropping a value may panic. By then everything is done here.
-        change.events.iter().for_each(|event| applying.applied.push(event.dot));
     }
 
     #[inline]

@@ -8,8 +8,8 @@
 use core::cell::{Cell, RefCell};
 use core::mem::DropGuard;
 
-use super::{Causal, Change, DotStore, Edit, EditContext, Selection};
-use crate::causality::{Dot, Tag, Version};
+use super::{Causal, Change, DotStore, Dots, Edit, EditContext, Selection};
+use crate::causality::{Dot, ReplicaId, Tag, Version};
 
 /// The tokens of a transaction.
 #[derive(Debug, Default)]
@@ -126,5 +126,11 @@ impl<S: DotStore> Causal<S> {
         // Exporting finds the events in any kind of place.
         place.export(self.names(), &Selection::ALL).visit(&mut |step| step.insert_into(&mut token));
         token
+    }
+
+    /// Returns the replicas in the [token](Self::token_of) of a leaf, without visiting all of its facts.
+    #[doc(hidden)]
+    pub fn writers_of<'a, V>(&'a self, leaf: &'a Dots<V>) -> impl Iterator<Item = ReplicaId> {
+        leaf.writers(self.names())
     }
 }

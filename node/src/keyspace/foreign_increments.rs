@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use rejoin::kernel::Newtype;
 use rejoin::{ReplicaId, Version};
 
 use super::Keyspace;
@@ -55,7 +56,10 @@ impl Keyspace {
     ) -> bool {
         let shard = &self.all[self.of(key)];
         let is_foreign = |id: ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
-        view.increments(member).any(|added: &Added| shard.token_of(added).replicas().any(is_foreign))
+        view.increments(member).any(|added: &Added| {
+            let parts = added.parts.get().into_iter().flat_map(|parts| shard.writers_of(parts.inner()));
+            shard.writers_of(added.whole.inner()).chain(parts).any(is_foreign)
+        })
     }
 
     fn cache_increments(&self, key: &[u8], has_foreign: bool) -> bool {
@@ -87,6 +91,29 @@ mod tests {
     use super::*;
     use crate::keyspace::sharding::Sharding;
     use crate::keyspace::types::zset::Condition;
+
+    #[test]
+    fn a_hot_counter_is_searched_by_its_writers() {
+        let mut nodes = [(); 4].map(|()| Keyspace::new(Sharding::default()));
+        for (at, keys) in nodes.iter_mut().enumerate() {
+            (0..5_000).for_each(|_| _ = keys.increment_float(b"hits", if at < 3 { b"1" } else { b"0.5" }));
+            _ = keys.increment(b"hits", 1);
+        }
+        let [here, others @ ..] = &mut nodes;
+        others.iter().for_each(|other| _ = here.all[0].join_ref(other.all[0].state()));
+        let ids = || others.iter().map(|other| other.all[0].id().as_u128());
+        let allocated = allocation_counter::measure(|| {
+            assert!(!here.has_foreign_increments(b"hits", None, &ids().collect()));
+            for foreign in ids() {
+                assert!(here.has_foreign_increments(
+                    b"hits",
+                    None,
+                    &ids().filter(|id| *id != foreign).collect()
+                ));
+            }
+        });
+        assert!(allocated.bytes_total < 5_000, "{allocated:?}");
+    }
 
     #[test]
     fn an_answer_is_cached_until_another_node_changes_an_increment() {

@@ -101,10 +101,13 @@ element! {
     }
 }
 
-/// Adds to one of several sums. Only that of a hostile peer can wrap.
+/// Adds to one of several sums. Only that of a hostile peer can wrap. None is 0, so a subtraction leaves no trace.
 fn add_at(sums: &mut BTreeMap<u8, i128>, key: u8, number: i128) {
     let sum = sums.entry(key).or_default();
     *sum = sum.wrapping_add(number);
+    if *sum == 0 {
+        sums.remove(&key);
+    }
 }
 
 impl Sum {
@@ -136,6 +139,16 @@ impl Sum {
         other.large.iter().for_each(|(key, sum)| add_at(&mut self.large, *key, *sum));
         other.fine.iter().for_each(|(key, sum)| add_at(&mut self.fine, *key, *sum));
         self.infinite = Total::new(self.infinite.get() + other.infinite.get());
+    }
+
+    /// Takes back some numbers that were added. Returns false if one of them is not finite, which cannot be undone.
+    pub(super) fn subtract(&mut self, other: &Sum) -> bool {
+        let (total, has_wrapped) = self.total.overflowing_sub(other.total);
+        let wraps = other.wraps.wrapping_add(if has_wrapped { other.total.signum() as i64 } else { 0 });
+        (self.total, self.wraps) = (total, self.wraps.wrapping_sub(wraps));
+        other.large.iter().for_each(|(key, sum)| add_at(&mut self.large, *key, sum.wrapping_neg()));
+        other.fine.iter().for_each(|(key, sum)| add_at(&mut self.fine, *key, sum.wrapping_neg()));
+        other.infinite.get() == 0.0
     }
 
     fn add_to_total(&mut self, number: i128) {
@@ -286,7 +299,8 @@ mod tests {
             numbers.collect::<Sum>().exact()
         };
         assert_eq!(sum(&[(9e19, 50), (0.5, 1), (-9e19, 50)]), Decimal::of(0.5));
-        assert_eq!([sum(&[(9e19, 50)]), sum(&[(1e20, 1), (-1e20, 1)])], [None; 2]);
+        assert_eq!(sum(&[(1e20, 1), (0.5, 1), (-1e20, 1)]), Decimal::of(0.5));
+        assert_eq!([sum(&[(9e19, 50)]), sum(&[(1e20, 2), (-1e20, 1)])], [None; 2]);
     }
 
     #[test]

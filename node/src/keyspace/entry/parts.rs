@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rejoin::kernel::{Applying, Dots, DotsChange, EditContext, Newtype, Settled, Settling};
 use rejoin::observe::{Comparison, Diff, Observe};
-use rejoin::{DotStore, Edit, Total, element};
+use rejoin::{Edit, Total, element};
 
 use super::decimal::{Decimal, Sum, coarse, float};
 use crate::error::Error;
@@ -72,7 +72,7 @@ impl<'a> FromIterator<&'a Part> for Sum {
 #[derive(Debug, Default)]
 pub(crate) struct Parts {
     numbers: Dots<Part>,
-    /// A reader computes it, and increments update it. Any other change but settling drops it.
+    /// A reader computes it, and increments and deltas update it. Any other change but settling drops it.
     sum: Mutex<Option<Box<Sum>>>,
 }
 
@@ -128,13 +128,12 @@ impl Newtype for Parts {
     }
 
     fn apply_facts(&mut self, change: DotsChange<Part>, applying: &mut Applying<'_>) {
-        let (mut sum, len) = (self.kept().take(), self.numbers.len() + change.events().len());
-        for part in change.events().filter_map(|event| event.add()) {
-            sum.iter_mut().for_each(|sum| part.add_to(sum));
-        }
-        self.numbers.apply(change, applying);
-        // There are fewer if any event was known, has added nothing, or has removed something.
-        *self.kept() = sum.filter(|_| self.numbers.len() == len);
+        let mut sum = self.kept().take();
+        let add = |part: &Part| sum.iter_mut().for_each(|sum| part.add_to(sum));
+        let killed: Vec<Part> = self.numbers.apply_and_report(change, applying, add).collect();
+        // After a partition, each of many resets may kill a few increments beside a million others.
+        let sum = sum.filter(|_| killed.len() < self.numbers.len());
+        *self.kept() = sum.and_then(|mut sum| sum.subtract(&killed.iter().collect()).then_some(sum));
     }
 
     /// A leaf has no empty places, and the sum stays.
@@ -177,5 +176,25 @@ mod tests {
             let stored = Replica::over(Causal::<Parts>::decode(&parts.state().encode()).unwrap());
             assert_eq!((stored.inner().len(), stored.sum()), (1, sum));
         }
+    }
+
+    #[test]
+    fn the_kept_sum_follows_the_resets_of_another_node() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (mut here, mut there) = (Replica::<Parts>::new(), Replica::<Parts>::new());
+        (0..100).for_each(|_| _ = here.edit(|parts| Parts::add(parts, Part::new(0.5).unwrap())));
+        here.sum();
+        for _ in 0..1_000 {
+            let number = random.f64() * random.choice([1e-9, -1.0, 9e19, -9e19, 1e200]).unwrap();
+            let commit = there.edit(|parts| match random.u8(..8) {
+                0 => parts.inner().clear(),
+                _ => Parts::add(parts, Part::new(number).unwrap()),
+            });
+            here.apply(commit.delta);
+            assert_eq!(here.kept().as_deref(), Some(&here.numbers.values().collect()));
+        }
+        here.apply(there.edit(|parts| Parts::add(parts, Part::new(f64::INFINITY).unwrap())).delta);
+        here.apply(there.edit(|parts| parts.inner().clear()).delta);
+        assert_eq!(here.sum(), Sum::from_iter([50.0]));
     }
 }
