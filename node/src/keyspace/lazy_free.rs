@@ -168,12 +168,7 @@ impl View<'_> {
 
     /// Returns the number of members from an index on, or more if they have long names or many increments.
     fn removal_cost(self, first: usize) -> usize {
-        match self.removal_len().saturating_sub(first) {
-            len @ 2..=MAX_REMOVED_MEMBERS => {
-                len.max(self.removed_sizes(first).sum::<usize>() / BYTES_PER_MEMBER)
-            }
-            len => len,
-        }
+        cost_of(self.removal_len().saturating_sub(first), || self.removed_sizes(first).sum())
     }
 
     /// Estimates the bytes that the removal of all members repeats, from the first ones.
@@ -187,8 +182,7 @@ impl View<'_> {
         let members = self.set().into_iter().flat_map(move |set| set.inner().iter().skip(first));
         let fields = [self.hash(), self.sorted()].into_iter().flatten();
         let fields = fields.flat_map(move |fields| fields.iter().skip(first));
-        let fields = fields
-            .map(|(name, field)| name.len() + INCREMENT_BYTES * field.added.get().map_or(0, Added::len));
+        let fields = fields.map(|(name, field)| removed_size(name, field));
         let places = self.list().into_iter().flat_map(move |list| list.iter().skip(first));
         let parts = self.stream_parts().into_iter().flat_map(move |stream| stream.parts().skip(first));
         let names = members.map(|(member, _)| member.len()).chain(fields);
@@ -778,6 +772,16 @@ impl Keyspace {
         }
         self.flushes.is_empty()
     }
+}
+
+/// Returns the bytes that the removal of a field or a score repeats: its name and its increments.
+pub(super) fn removed_size(name: &Blob, field: &Field) -> usize {
+    name.len() + INCREMENT_BYTES * field.added.get().map_or(0, Added::len)
+}
+
+/// Returns a number of members, or more if their removal repeats many bytes.
+pub(super) fn cost_of(len: usize, bytes: impl FnOnce() -> usize) -> usize {
+    if (2..=MAX_REMOVED_MEMBERS).contains(&len) { len.max(bytes() / BYTES_PER_MEMBER) } else { len }
 }
 
 /// Returns true if only the deadline of a deleted value is left. Another removal would leave it too.

@@ -412,6 +412,14 @@ impl Keyspace {
         self.merge(key) && !self.must_await_removal(Some(key), is_write)
     }
 
+    /// Does the same, but merges one slice in any case. A script need not begin again for a small key then.
+    pub(crate) fn prepare_briefly(&mut self, key: &[u8], is_write: bool) -> bool {
+        if !self.is_merged(key) {
+            self.merge_slice_of(key);
+        }
+        self.prepare(key, is_write)
+    }
+
     /// Merges a key, however long that takes. A request has waited for its keys before.
     #[inline]
     pub(super) fn finish_merging(&mut self, key: &[u8]) {

@@ -6,12 +6,13 @@
 
 use std::ops::{Deref, Range, RangeInclusive};
 
+use rejoin::kernel::DotMap;
 use rejoin::{DotStore, Replica, Version};
 
 use super::Keyspace;
 use super::entry::stream::{Id, Part};
-use super::entry::{Blob, Keys, ListPosition, View, delete, view};
-use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart};
+use super::entry::{Blob, Field, Keys, ListPosition, View, delete, view};
+use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart, cost_of, removed_size};
 use super::members::NodeId;
 use super::ranks::Row;
 use super::types::list::{End, Items};
@@ -41,6 +42,15 @@ impl Trimmed {
         Trimmed::Items(
             ends.filter_map(|(end, gone)| Some((end, at(gone.start)?..=at(gone.end - 1)?))).collect(),
         )
+    }
+
+    /// Returns the number of some rows, or more if their members have long names or many increments.
+    pub(crate) fn cost_of_rows<'a>(
+        scores: &DotMap<Blob, Field>,
+        len: usize,
+        rows: impl Iterator<Item = &'a Row>,
+    ) -> usize {
+        cost_of(len, || rows.filter_map(|(_, name)| Some(removed_size(name, scores.get(name)?))).sum())
     }
 
     /// Returns the class and the name of the notification.
@@ -75,7 +85,10 @@ impl Trimmed {
                 let (scores, ranks, (first, last)) =
                     (view.sorted()?, view.ranked()?.ranks(), range.into_inner());
                 let rows = ranks.rows(ranks.count(|row| *row < first)..ranks.count(|row| *row <= last));
-                let size = |name: &Blob| unchanged.has(|| scores.get(name)).then(|| name.len());
+                let size = |name: &Blob| {
+                    let score = scores.get(name).filter(|score| unchanged.has(|| Some(*score)));
+                    score.map(|score| removed_size(name, score))
+                };
                 let mut taken = Vec::new();
                 let next = take_part(rows.map(|row| (size(&row.1), row)), &mut taken);
                 part.sorted.extend(taken.into_iter().map(|(_, member)| member.clone()));
@@ -181,7 +194,7 @@ impl Keyspace {
     }
 }
 
-/// Moves the next members into a part, and returns the first one after it. Each comes with the size of its name, or
+/// Moves the next members into a part, and returns the first one after it. Each comes with the size of its removal, or
 /// with `None` if it stays. Passing over those takes little room, so other nodes cannot add them faster.
 fn take_part<T>(mut members: impl Iterator<Item = (Option<usize>, T)>, part: &mut Vec<T>) -> Option<T> {
     let mut room = MAX_REMOVED_BYTES;

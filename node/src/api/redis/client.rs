@@ -101,6 +101,8 @@ pub(super) struct Session {
     pub(super) prepared: ShardList,
     /// The shards with which its script must run again, if those were too few. It has had no effect then.
     pub(super) needed: ShardList,
+    /// The keys that a script has not declared, and for which it waits to run again. `None` stands for all keys.
+    pub(super) undeclared: Vec<Option<Blob>>,
     pub(super) watched: Watched,
     pub(super) channels: BTreeSet<Blob>,
     pub(super) patterns: BTreeSet<Blob>,

@@ -38,7 +38,7 @@ impl Operation for Execution<'_> {
     }
 
     fn keys(&self) -> Option<Vec<Blob>> {
-        let mut keys: Vec<Blob> = Vec::new();
+        let mut keys: Vec<Blob> = self.session.undeclared.iter().cloned().collect::<Option<_>>()?;
         let mut add = |args: &[&[u8]]| {
             keys.extend(find(args[0])?.all_keys_of(args)?.into_iter().map(Blob::from));
             Some(())
@@ -203,6 +203,7 @@ impl Execution<'_> {
                 self.session.postpone(db, self.session.request(shards), owned(self.args));
             }
             Ok(Progress::Done) => {
+                self.session.undeclared.clear();
                 self.reply.bytes.extend(withheld);
                 if let Some(multi_shard) = self.session.multi_shard.take() {
                     self.end_part(db, multi_shard, before);
@@ -248,6 +249,7 @@ impl Execution<'_> {
             self.session.watched.clear();
         }
         self.session.is_current = false;
+        self.session.undeclared.clear();
         let is_partial = self.session.multi_shard.take().is_some();
         self.reply.error(&if is_partial { ErrorReply::partial(error) } else { error.into() });
     }
@@ -374,6 +376,7 @@ mod tests {
     use crate::api::redis::multi_shard::Split;
     use crate::cluster::Settings;
     use crate::cluster::quorum::Wanted;
+    use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
 
     /// Runs `EXISTS` at the level `quorum`, shard by shard. After each step, other requests take all room
@@ -466,6 +469,52 @@ mod tests {
             assert!(steps == parts && reply.starts_with(answer), "{requests}: {steps} steps, {reply}");
             assert_eq!([db.keys.has(b"k"), !db.keys.has_large_expired_value(b"k")], [is_replaced; 2]);
             assert_eq!(db.keys.stats().expired, u64::from(is_replaced));
+        }
+    }
+
+    #[test]
+    fn a_script_waits_for_a_key_that_it_has_not_declared_unless_it_has_written() {
+        for (script, waits, answer) in [
+            (
+                "redis.call('get','n') redis.call('sadd','k','x') return redis.call('incr','n')",
+                true,
+                ":1\r\n",
+            ),
+            ("pcall(redis.call,'sadd','k','x') return redis.call('incr','n')", true, ":1\r\n"),
+            ("return #redis.call('keys','*')", true, ":1\r\n"),
+            (
+                "redis.call('incr','n') redis.call('sadd','k','x') return redis.call('incr','n')",
+                false,
+                ":2\r\n",
+            ),
+        ] {
+            let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+            let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+            let session = &mut Session { is_authenticated: true, ..Session::default() };
+            (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(b"k", &[&n.to_be_bytes()]));
+            db.keys.allow_parts();
+            if script.contains("keys") {
+                db.keys.set_string(b"k", StringValue::new(&b"new"[..], NEVER));
+            } else {
+                db.keys.delete_lazily(b"k");
+            }
+            db.keys.take_unfinished();
+
+            Execution { clients, session, reply, args: &[b"EVAL", script.as_bytes(), b"0"] }.begin(&mut db);
+            assert_eq!(db.keys.is_removing(), waits, "{script}");
+            while let Some(Step::Request(pending)) = session.step.take() {
+                assert!(reply.bytes.is_empty());
+                db.resume();
+                let Pending { request, args, answer } = *pending;
+                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
+                    &mut db,
+                    request,
+                    Wake::Retry,
+                    &answer,
+                );
+            }
+            assert_eq!(reply.bytes, answer.as_bytes(), "{script}");
+            assert!(session.undeclared.is_empty() && db.keys.has(b"k") && !db.keys.is_removing());
         }
     }
 

@@ -51,6 +51,8 @@ const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that w
 
 /// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
 const MAX_NEEDED_SHARDS: usize = 64;
+/// The same for the keys whose merge or removal it waits for. Those of further keys are completed in one step.
+const MAX_AWAITED_KEYS: usize = 64;
 /// The size of an answer after which a script that writes is taken to move those values, and not to run away.
 const MIN_MOVED_BYTES: usize = 64 << 10;
 
@@ -311,15 +313,32 @@ impl<'a, 'b> Host<'a, 'b> {
         let has_quorums = session.level == Consistency::One
             || db.keys.sharding().count() == 1
             || shards.iter().all(|shard| session.prepared.binary_search(shard).is_ok());
+        let may_repeat = self.repeatable_at == Some(db.keys.writes()) && !db.keys.has_unfinished();
+        let needed = || shards.iter().chain(&session.prepared).copied().collect::<BTreeSet<usize>>();
         if !has_quorums || !db.touch(&shards) {
-            let needed: BTreeSet<usize> = shards.iter().chain(&session.prepared).copied().collect();
-            let has_effect = self.repeatable_at != Some(db.keys.writes()) || db.keys.has_unfinished();
-            if !has_effect && (session.prepared.len() + 1..=MAX_NEEDED_SHARDS).contains(&needed.len()) {
+            let needed = needed();
+            if may_repeat && (session.prepared.len() + 1..=MAX_NEEDED_SHARDS).contains(&needed.len()) {
                 session.needed = needed.into_iter().collect();
             }
             return Err(UNPREPARED.into());
         }
-        match command.all_keys_of(args) {
+        let keys = command.all_keys_of(args);
+        if may_repeat && session.undeclared.len() < MAX_AWAITED_KEYS {
+            let unready = match &keys {
+                Some(keys) => {
+                    keys.iter().find(|key| !db.keys.prepare_briefly(key, command.is_write())).map(Some)
+                }
+                None => {
+                    (db.keys.must_await_removal(None, false) || !db.keys.are_all_usable()).then_some(None)
+                }
+            };
+            if let Some(key) = unready {
+                session.needed = needed().into_iter().collect();
+                session.undeclared.push(key.map(|key| Blob::from(*key)));
+                return Err(UNPREPARED.into());
+            }
+        }
+        match keys {
             Some(keys) => keys.iter().for_each(|key| db.keys.make_readable(key)),
             // An error would leave the script half done.
             None => db.keys.make_all_readable(db.cluster.uptime()),

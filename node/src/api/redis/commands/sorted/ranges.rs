@@ -220,13 +220,13 @@ pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
 
 pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcome {
     let (key, ends) = (call.args[1], Ends::read(by, call.args[2], call.args[3])?);
-    call.db.keys.sorted(key)?;
     let (mut count, mut bounds, mut found) = (0, None, Vec::new());
-    if let Some(ranks) = call.db.keys.ranks(key) {
+    if let Some((scores, ranks)) = call.db.keys.sorted(key)?.zip(call.db.keys.ranks(key)) {
         let range = ends.find(&ranks);
         count = range.len();
+        let cost = Trimmed::cost_of_rows(scores, count, ranks.rows(range.clone()));
         let mut rows = ranks.rows(range).cloned();
-        if call.trims_in_parts(count) {
+        if call.trims_in_parts(cost) {
             bounds = rows.next().zip(rows.next_back());
         } else {
             found.extend(rows);

@@ -86,6 +86,22 @@ fn a_trim_in_parts_has_the_answer_the_result_and_the_notifications_of_one_step()
 }
 
 #[test]
+fn few_members_with_long_names_or_many_increments_are_trimmed_in_parts() {
+    for (name_len, increments) in [(30_000, 1), (1, 1_000)] {
+        let mut node = Node::new();
+        for n in 0..100 {
+            let increment = format!("ZINCRBY k 1 {n:0>name_len$}");
+            (0..increments).for_each(|_| _ = node.run(&increment));
+        }
+        assert_eq!(node.begin("ZREMRANGEBYRANK k 0 -2"), "99");
+        node.db.keys.remove_any(1, u64::MAX);
+        assert!(node.db.keys.get(b"k").is_some_and(|entry| (75..100).contains(&entry.view().len())));
+        node.finish();
+        assert_eq!(node.ask("ZCARD k"), "1");
+    }
+}
+
+#[test]
 fn a_trim_spares_what_another_node_writes_meanwhile() {
     for (read, trim, write, left) in [
         (LIST, "LTRIM k -1 -1", "LSET k 9000 new; LPOP k 5", "new 9999"),
@@ -131,7 +147,8 @@ fn a_write_that_cannot_wait_finds_the_trim_complete() {
     assert_eq!([node.ask("RPUSH k new"), node.ask(LIST)], ["2", "0 new"]);
     let mut node = filled(LIST);
     node.begin("LTRIM k 0 0");
-    assert_eq!([node.ask("EVAL return(redis.call('copy','k','c')) 0"), node.ask("LLEN c")], ["1", "1"]);
+    let script = "redis.call('incr','n')return(redis.call('copy','k','c'))";
+    assert_eq!([node.ask(&format!("EVAL {script} 0")), node.ask("LLEN c")], ["1", "1"]);
 }
 
 #[test]
