@@ -299,7 +299,7 @@ fn notes(found: &Found) -> BTreeSet<String> {
         };
         for transfer in transfers.iter().filter(|transfer| transfer.is_incoming) {
             let (from, percent, bytes) = (&transfer.node, transfer.percent, bytes(transfer.bytes));
-            notes.insert(format!("{node} is receiving keys from {from}: {percent} %, {bytes}."));
+            notes.insert(format!("{node} is receiving keys from {from}: {percent} % of them, {bytes}."));
         }
         notes.extend(is_merging.then(|| format!("{node} is merging the keys that it has received.")));
         if let Some(EngineStatus { shards, open, unpublished, .. }) = engine {
