@@ -50,6 +50,11 @@ pub(crate) trait Operation {
         None
     }
 
+    /// Returns true if it reads all keys beside those.
+    fn uses_other_keys(&self) -> bool {
+        false
+    }
+
     fn is_write(&self) -> bool {
         true
     }
@@ -93,6 +98,8 @@ pub(crate) struct Request {
     pub(crate) is_admitted: bool,
     /// True if the request had arrived before the read quorum of an earlier one, for the same shards.
     pub(crate) has_read_quorum: bool,
+    /// True once it has waited for the removal of one of several keys.
+    has_awaited_removal: bool,
     next: Stage,
     /// Keeps the shards in memory while the request waits.
     pin: ShardPin,
@@ -187,7 +194,7 @@ impl Db {
             if let Some(condition) = operation.missing_context(self, &request.shards) {
                 return self.await_context(ticket, request, condition);
             }
-            if !request.shards.is_empty() && self.must_wait_for_keys(ticket, operation)? {
+            if !request.shards.is_empty() && self.must_wait_for_keys(ticket, request, operation)? {
                 request.pin = self.pin(&request.shards);
                 return Ok(Progress::Waiting);
             }
@@ -306,26 +313,37 @@ impl Db {
 
     /// Merges the keys of a request as far as possible. Returns true if it was queued, since its keys are
     /// not merged or removed yet, or since it writes while a transfer is behind.
-    fn must_wait_for_keys(&mut self, ticket: Ticket, operation: &impl Operation) -> Result<bool, Error> {
+    fn must_wait_for_keys(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request,
+        operation: &impl Operation,
+    ) -> Result<bool, Error> {
         if !self.keys.may_delay() {
             return Ok(false);
         }
         let (keys, is_write) = (&mut self.keys, operation.is_write());
-        let is_unready = match operation.keys() {
-            Some(used) => {
-                if let Some(key) = used.into_iter().find(|key| !keys.prepare(key, is_write)) {
+        let used = operation.keys();
+        let (uses_all, uses_several) =
+            (used.is_none() || operation.uses_other_keys(), used.as_ref().is_some_and(|used| used.len() > 1));
+        let unready = used.into_iter().flatten().find(|key| !keys.prepare(key, is_write));
+        let awaits_removal = match unready {
+            Some(key) => {
+                // Other clients may begin the removal of one key while the request waits for that of the next.
+                let is_removal = uses_several && keys.must_await_removal(Some(&key), is_write);
+                if !(is_removal && std::mem::replace(&mut request.has_awaited_removal, true)) {
                     self.waits.check_room(ticket)?;
                     self.waits.parked.entry((key, is_write)).or_default().push(ticket);
                     return Ok(true);
                 }
-                false
-            }
-            None if keys.must_await_removal(None, is_write) => {
-                self.waits.removals_held_until = self.cluster.uptime() + RETRY_TIME;
                 true
             }
-            None => !keys.are_all_usable(),
+            None => uses_all && keys.must_await_removal(None, is_write),
         };
+        if awaits_removal {
+            self.waits.removals_held_until = self.cluster.uptime() + RETRY_TIME;
+        }
+        let is_unready = awaits_removal || uses_all && !keys.are_all_usable();
         if !(is_unready || is_write && keys.is_backlogged()) {
             return Ok(false);
         }
@@ -498,6 +516,33 @@ mod tests {
             db.take_woken().len()
         });
         assert_eq!(woken, [0, 0, 1]);
+    }
+
+    #[test]
+    fn a_request_for_several_keys_holds_back_further_removals_once_it_has_waited() {
+        struct Both;
+        impl Operation for Both {
+            fn would_reset(&self, _: &Db) -> bool {
+                false
+            }
+            fn keys(&self) -> Option<Vec<Blob>> {
+                Some(vec![b"a"[..].into(), b"b"[..].into()])
+            }
+            fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
+                false
+            }
+        }
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut request = Request::new([0][..].into(), Consistency::One, 1_000);
+        for (key, holds) in [(b"a", false), (b"b", true)] {
+            (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(key, &[&n.to_be_bytes()]));
+            db.keys.allow_parts();
+            db.keys.delete_lazily(key);
+            assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Both), Ok(Progress::Waiting));
+            assert_eq!(db.waits.removals_held_until > db.cluster.uptime(), holds);
+            db.keys.finish_removal(key);
+        }
+        assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Both), Ok(Progress::Done));
     }
 
     #[test]

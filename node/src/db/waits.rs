@@ -56,7 +56,7 @@ pub(super) struct Waits {
     pub(super) removing: Vec<(Vec<Blob>, Ticket)>,
     pub(super) flushing: Vec<Ticket>,
     /// The monotonic time until which the requests in `removing` get no answer. Their clients would begin further removals, and a
-    /// request for all keys waits for a moment without any.
+    /// request for several keys or for all waits for a moment without any.
     pub(super) removals_held_until: u64,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,

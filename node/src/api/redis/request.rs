@@ -38,7 +38,7 @@ impl Operation for Execution<'_> {
     }
 
     fn keys(&self) -> Option<Vec<Blob>> {
-        let mut keys: Vec<Blob> = self.session.undeclared.iter().cloned().collect::<Option<_>>()?;
+        let mut keys: Vec<Blob> = self.session.undeclared.iter().flatten().cloned().collect();
         let mut add = |args: &[&[u8]]| {
             keys.extend(find(args[0])?.all_keys_of(args)?.into_iter().map(Blob::from));
             Some(())
@@ -47,6 +47,10 @@ impl Operation for Execution<'_> {
         transaction.requests.iter().try_for_each(|request| add(&borrowed(request)))?;
         keys.extend(self.session.watched.keys().map(|key| Blob::from(&key[..])));
         Some(keys)
+    }
+
+    fn uses_other_keys(&self) -> bool {
+        self.session.undeclared.contains(&None)
     }
 
     fn is_write(&self) -> bool {
@@ -480,7 +484,7 @@ mod tests {
                 true,
                 ":1\r\n",
             ),
-            ("pcall(redis.call,'sadd','k','x') return redis.call('incr','n')", true, ":1\r\n"),
+            ("repeat until pcall(redis.call,'sadd','k','x') return redis.call('incr','n')", true, ":1\r\n"),
             ("return #redis.call('keys','*')", true, ":1\r\n"),
             (
                 "redis.call('incr','n') redis.call('sadd','k','x') return redis.call('incr','n')",
@@ -502,6 +506,7 @@ mod tests {
 
             Execution { clients, session, reply, args: &[b"EVAL", script.as_bytes(), b"0"] }.begin(&mut db);
             assert_eq!(db.keys.is_removing(), waits, "{script}");
+            assert_eq!(clients.statistics.errors, 0);
             while let Some(Step::Request(pending)) = session.step.take() {
                 assert!(reply.bytes.is_empty());
                 db.resume();

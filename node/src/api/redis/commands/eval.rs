@@ -11,7 +11,7 @@ use super::{
     Args, COUNTED_AFTER_ONE, Call, Command, Flags, Kind, Outcome, execute_admitted, find, no_subcommand,
     other, read, subcommands, whole, with_keys, write,
 };
-use crate::api::redis::lua::STOPPED;
+use crate::api::redis::lua::{Deadline, STOPPED};
 use crate::api::redis::parser::Parts;
 use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
@@ -51,8 +51,9 @@ const UNPREPARED: &str = "ERR Script attempted to access a key in a shard that w
 
 /// The maximum number of shards with which a script runs again. Each may take a run, and all must fit in memory.
 const MAX_NEEDED_SHARDS: usize = 64;
-/// The same for the keys whose merge or removal it waits for. Those of further keys are completed in one step.
-const MAX_AWAITED_KEYS: usize = 64;
+/// The same for its waits for a merge or a removal. After the first ones it waits for all keys, and not for each.
+const MAX_WAITS: usize = 64;
+const MAX_SINGLE_WAITS: usize = 8;
 /// The size of an answer after which a script that writes is taken to move those values, and not to run away.
 const MIN_MOVED_BYTES: usize = 64 << 10;
 
@@ -209,6 +210,10 @@ impl<'a, 'b> Host<'a, 'b> {
     fn run(&mut self, args: Args<'_>, reply: &mut Reply) -> Outcome {
         let (command, calls) = (find(args[0]), self.call.clients.statistics.calls);
         self.execute(command, args, reply).inspect_err(|error| {
+            if !self.call.session.needed.is_empty() {
+                // The script runs again, and its client does not see this error.
+                return self.call.session.script_deadline.iter().for_each(Deadline::expire);
+            }
             if self.call.clients.statistics.calls == calls {
                 self.call.clients.statistics.reject(command.map(|command| command.name), error);
             }
@@ -218,10 +223,6 @@ impl<'a, 'b> Host<'a, 'b> {
     }
 
     fn execute(&mut self, command: Option<&Command>, args: Args<'_>, reply: &mut Reply) -> Outcome {
-        // The script may have caught the error.
-        if !self.call.session.needed.is_empty() {
-            return Err(UNPREPARED.into());
-        }
         let command = command.ok_or(UNKNOWN)?;
         self.admit(command, args)?;
         let (writes, answered) = (self.call.db.keys.writes(), reply.bytes.len());
@@ -310,6 +311,9 @@ impl<'a, 'b> Host<'a, 'b> {
             return Ok(());
         }
         let shards = command.shards_of(db.keys.sharding(), args);
+        if shards.is_empty() {
+            return Ok(());
+        }
         let has_quorums = session.level == Consistency::One
             || db.keys.sharding().count() == 1
             || shards.iter().all(|shard| session.prepared.binary_search(shard).is_ok());
@@ -323,7 +327,7 @@ impl<'a, 'b> Host<'a, 'b> {
             return Err(UNPREPARED.into());
         }
         let keys = command.all_keys_of(args);
-        if may_repeat && session.undeclared.len() < MAX_AWAITED_KEYS {
+        if may_repeat && session.undeclared.len() < MAX_WAITS {
             let unready = match &keys {
                 Some(keys) => {
                     keys.iter().find(|key| !db.keys.prepare_briefly(key, command.is_write())).map(Some)
@@ -335,6 +339,7 @@ impl<'a, 'b> Host<'a, 'b> {
             if let Some(key) = unready {
                 session.needed = needed().into_iter().collect();
                 session.undeclared.push(key.map(|key| Blob::from(*key)));
+                session.undeclared.extend((session.undeclared.len() == MAX_SINGLE_WAITS).then_some(None));
                 return Err(UNPREPARED.into());
             }
         }

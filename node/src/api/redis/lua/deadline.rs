@@ -62,6 +62,12 @@ impl Deadline {
         period.is_moving |= is_move;
     }
 
+    /// Stops the script now. Unlike an error, it cannot catch that.
+    pub(crate) fn expire(&self) {
+        let mut period = self.0.borrow_mut();
+        (period.end, period.earliest, period.has_written) = (Some(Duration::ZERO), Instant::now(), false);
+    }
+
     pub(crate) fn is_moving(&self) -> bool {
         self.0.borrow().is_moving
     }
