@@ -17,6 +17,7 @@
 //! | writes a page | sets or deletes the key | what the other node has left: a page applies only to the text that its writer has seen |
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
@@ -78,6 +79,12 @@ impl Page {
         self.origin != 0 && self.origin_at.is_none()
     }
 
+    /// Returns the append to the page before that this one continues. Without one, a new page must not change the
+    /// choice for that page.
+    fn followed(&self) -> Option<u32> {
+        (self.follows != 0).then_some(self.follows)
+    }
+
     /// Returns the time of the origin, for a page that was written at `time`.
     fn origin_time(&self, time: Ticks) -> Option<Ticks> {
         if self.is_origin() { Some(time) } else { self.origin_at }
@@ -107,17 +114,20 @@ pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<Base, 1> {
     bases
 }
 
-/// Merges the concurrent versions of a page, and returns it with its time. `followed` is the append that the next
-/// page continues.
+/// Returns the one of a page's concurrent versions that wins. `followed` is the append that the next page continues.
+fn choose<'a>(versions: &[PageVersion<'a>], followed: Option<u32>) -> Option<&'a (Ticks, Page)> {
+    let all = versions.iter().map(|(_, version)| *version);
+    all.max_by_key(|(time, page)| (followed == Some(page.append), page.origin_time(*time), page.origin))
+}
+
+/// Returns that version with the bits that others have set in it, and its time.
 fn merge<'a>(versions: &[PageVersion<'a>], followed: Option<u32>) -> Option<(Ticks, Cow<'a, Page>)> {
-    let all = || versions.iter().map(|(_, version)| *version);
-    let (time, winner) = all()
-        .max_by_key(|(time, page)| (followed == Some(page.append), page.origin_time(*time), page.origin))?;
+    let (time, winner) = choose(versions, followed)?;
     if versions.len() == 1 {
         return Some((*time, Cow::Borrowed(winner)));
     }
     let mut bytes = Vec::new();
-    for (_, page) in all().filter(|(_, page)| page.origin == winner.origin) {
+    for (_, (_, page)) in versions.iter().filter(|(_, (_, page))| page.origin == winner.origin) {
         bytes.resize(bytes.len().max(page.bytes.len().min(PAGE_BYTES)), 0);
         bytes.iter_mut().zip(page.bytes.iter()).for_each(|(byte, other)| *byte |= other);
     }
@@ -131,6 +141,8 @@ pub(crate) struct Text<'a> {
     /// `None` unless there is a page for this text.
     pages: Option<(&'a Pages, SmallVec<Base, 1>)>,
     len: usize,
+    /// The results of [`followed`](Self::followed), so that reading in pieces takes linear time.
+    followed: RefCell<BTreeMap<u16, Option<u32>>>,
 }
 
 impl<'a> Text<'a> {
@@ -139,7 +151,7 @@ impl<'a> Text<'a> {
     }
 
     pub(super) fn unpaged(written: Written<'a>) -> Self {
-        Text { len: written.len(), written, pages: None }
+        Text { len: written.len(), written, ..Text::default() }
     }
 
     /// Returns a text with its pages; `None` if it has none.
@@ -158,7 +170,7 @@ impl<'a> Text<'a> {
         last.retain(|(other, _)| *other == index);
         let end = usize::from(index) * PAGE_BYTES + merge(&last, None)?.1.bytes.len().min(PAGE_BYTES);
         let written = Written::new(&winner(text)?.1, Some(chunks));
-        Some(Text { len: written.len().max(end), written, pages: Some((pages, bases)) })
+        Some(Text { len: written.len().max(end), written, pages: Some((pages, bases)), ..Text::default() })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -212,23 +224,37 @@ impl<'a> Text<'a> {
 
     /// Visits the pages from `last` down to `first`, with their indices and times.
     fn for_each_page(&self, first: usize, last: usize, mut visit: impl FnMut(usize, Ticks, &Page)) {
-        // The choice among concurrent appends depends on the next page, and so on.
-        let is_contested = |index: u16| {
-            let versions = self.versions(index..=index);
-            versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append)
-        };
-        let end = (last as u16..u16::MAX).find(|index| !is_contested(*index)).unwrap_or(u16::MAX);
-        let mut next = None;
-        for versions in self.versions(first as u16..=end).chunk_by(|a, b| a.0 == b.0).rev() {
+        let mut next = self.followed(last as u16).map(|append| (last + 1, append));
+        for versions in self.versions(first as u16..=last as u16).chunk_by(|a, b| a.0 == b.0).rev() {
             let index = usize::from(versions[0].0);
             let followed = next.and_then(|(at, follows)| (at == index + 1).then_some(follows));
             let Some((time, page)) = merge(versions, followed) else { continue };
-            // Otherwise a new page would change the choice for the one before it.
-            next = (page.follows != 0).then_some((index, page.follows));
-            if index <= last {
-                visit(index, time, &page);
+            next = page.followed().map(|append| (index, append));
+            visit(index, time, &page);
+        }
+    }
+
+    /// Returns the append to a page that the next one continues, if the page has concurrent appends. The choice for
+    /// the next one may depend on a further one, and so on.
+    fn followed(&self, index: u16) -> Option<u32> {
+        let (mut known, mut run) = (self.followed.borrow_mut(), Vec::new());
+        for at in index..=u16::MAX {
+            let versions = self.versions(at..=at);
+            let is_contested = versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append);
+            if !is_contested && at == index {
+                return None;
+            }
+            run.push((at, versions));
+            if !is_contested || known.contains_key(&at) {
+                break;
             }
         }
+        let mut followed = None;
+        for (at, versions) in run.iter().rev() {
+            let winner = choose(versions, *known.entry(*at).or_insert(followed));
+            followed = winner.and_then(|(_, page)| page.followed());
+        }
+        known[&index]
     }
 
     /// Returns the length after some patches.
@@ -379,6 +405,33 @@ mod tests {
                 assert!(read(node) == expected, "seed {seed}");
             }
         }
+    }
+
+    #[test]
+    fn long_concurrent_appends_are_read_in_pieces_in_linear_time() {
+        let work = |len: usize| {
+            let [mut oslo, mut lima] = [(); 2].map(|()| Replica::<Entry>::new());
+            oslo.edit_at(1, |entry| set(entry, StringValue::new(vec![1; MAX_WHOLE_BYTES], NEVER)));
+            lima.join_ref(oslo.state());
+            // The longer one wins, although it is the earlier one.
+            for (node, byte, len) in [(&mut oslo, 2, len + 2), (&mut lima, 3, len)] {
+                for at in (0..len).map(|n| MAX_WHOLE_BYTES + n * 700) {
+                    node.edit_at(byte.into(), |entry| {
+                        patch(entry, &[(at, &[byte; 700])], Granularity::Bytes)
+                    });
+                }
+            }
+            lima.join_ref(oslo.state());
+            let (expected, [up, down]) = (read(&oslo), [(); 2].map(|()| lima.view().text().unwrap()));
+            let starts = (0..expected.len()).step_by(PAGE_BYTES);
+            let is_right = |text: &Text<'_>, at: usize| *text.get(at..at + 1) == expected[at..=at];
+            let allocated = allocation_counter::measure(|| {
+                assert!(starts.clone().all(|at| is_right(&up, at)));
+                assert!(starts.rev().all(|at| is_right(&down, at)));
+            });
+            allocated.bytes_total
+        };
+        assert!(work(400) < 10 * work(50));
     }
 
     #[test]
