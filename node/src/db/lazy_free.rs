@@ -35,7 +35,7 @@ impl Db {
             return;
         }
         let must_wait = self.removals_wait();
-        let Db { keys, waits, cluster, memory, .. } = self;
+        let Db { keys, waits, memory, .. } = self;
         if !waits.flushing.is_empty() && !keys.is_merging() && keys.flush_some() {
             std::mem::take(&mut waits.flushing)
                 .into_iter()
@@ -54,7 +54,7 @@ impl Db {
         for (unfinished, _) in &mut waits.removing {
             while unfinished.pop_if(|key| !keys.is_removing_key(key)).is_some() {}
         }
-        if cluster.uptime() >= waits.removals_held_until {
+        if !waits.holds_removals() {
             let ended: Vec<_> =
                 waits.removing.extract_if(.., |(unfinished, _)| unfinished.is_empty()).collect();
             ended.into_iter().for_each(|(_, ticket)| waits.wake(ticket, Wake::Removed));

@@ -21,7 +21,7 @@ use rejoin::Version;
 use smallvec::SmallVec;
 
 use super::Db;
-use super::waits::{Condition, Wake};
+use super::waits::{Condition, RemovalHold, Wake};
 use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
 use crate::cluster::quorum::{Consistency, MAX_WAITING, Outcome, Wanted};
 use crate::error::Error;
@@ -29,9 +29,6 @@ use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
-
-/// The time in which a request that waits for its keys is tried again, also from another thread, in milliseconds.
-const RETRY_TIME: u64 = 10;
 
 pub(crate) type ShardList = SmallVec<usize, 4>;
 
@@ -100,6 +97,7 @@ pub(crate) struct Request {
     pub(crate) has_read_quorum: bool,
     /// True once it has waited for the removal of one of several keys.
     has_awaited_removal: bool,
+    removal_hold: Option<RemovalHold>,
     next: Stage,
     /// Keeps the shards in memory while the request waits.
     pin: ShardPin,
@@ -159,6 +157,7 @@ impl Db {
         wake: Wake,
         operation: &mut impl Operation,
     ) -> Result<Progress, Error> {
+        request.removal_hold = None;
         match wake {
             Wake::Loaded(pin) => request.pin = pin?,
             Wake::Quorum(Outcome { shortfall: Some(shortfall), .. }) => {
@@ -250,6 +249,10 @@ impl Db {
     /// Starts to remove the expired value of a key whose write was deferred. The write has had its read quorum.
     pub(crate) fn defer(&mut self, ticket: Ticket, request: &mut Request, key: &[u8]) {
         (request.next, request.pin) = (Stage::Run, self.pin(&request.shards));
+        if self.waits.holds_removals() {
+            // It runs again once the hold has ended, and finds the value then.
+            return self.waits.removing.push((Vec::new(), ticket));
+        }
         self.keys.hide_expired(key);
         self.waits.unready.push(ticket);
     }
@@ -326,23 +329,20 @@ impl Db {
         let used = operation.keys();
         let (uses_all, uses_several) =
             (used.is_none() || operation.uses_other_keys(), used.as_ref().is_some_and(|used| used.len() > 1));
-        let unready = used.into_iter().flatten().find(|key| !keys.prepare(key, is_write));
-        let awaits_removal = match unready {
-            Some(key) => {
-                // Other clients may begin the removal of one key while the request waits for that of the next.
-                let is_removal = uses_several && keys.must_await_removal(Some(&key), is_write);
-                if !(is_removal && std::mem::replace(&mut request.has_awaited_removal, true)) {
-                    self.waits.check_room(ticket)?;
-                    self.waits.parked.entry((key, is_write)).or_default().push(ticket);
-                    return Ok(true);
-                }
-                true
+        if let Some(key) = used.into_iter().flatten().find(|key| !keys.prepare(key, is_write)) {
+            self.waits.check_room(ticket)?;
+            // Other clients may begin the removal of one key while the request waits for that of the next.
+            if (uses_several || uses_all)
+                && keys.must_await_removal(Some(&key), is_write)
+                && std::mem::replace(&mut request.has_awaited_removal, true)
+            {
+                request.removal_hold = Some(self.waits.removal_hold.clone());
             }
-            None => uses_all && keys.must_await_removal(None, is_write),
-        };
-        if awaits_removal {
-            self.waits.removals_held_until = self.cluster.uptime() + RETRY_TIME;
+            self.waits.parked.entry((key, is_write)).or_default().push(ticket);
+            return Ok(true);
         }
+        let awaits_removal = uses_all && keys.must_await_removal(None, is_write);
+        request.removal_hold = awaits_removal.then(|| self.waits.removal_hold.clone());
         let is_unready = awaits_removal || uses_all && !keys.are_all_usable();
         if !(is_unready || is_write && keys.is_backlogged()) {
             return Ok(false);
@@ -539,10 +539,17 @@ mod tests {
             db.keys.allow_parts();
             db.keys.delete_lazily(key);
             assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Both), Ok(Progress::Waiting));
-            assert_eq!(db.waits.removals_held_until > db.cluster.uptime(), holds);
+            assert_eq!(db.waits.holds_removals(), holds);
             db.keys.finish_removal(key);
         }
+        // However late the request is retried, no removal begins or is answered before.
+        db.defer(TICKET, &mut Request::default(), b"expired");
+        db.tick(db.keys.now(), [60_000; 2]);
+        db.free_some();
+        assert!(!db.keys.is_removing() && db.take_woken().is_empty());
         assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Both), Ok(Progress::Done));
+        db.free_some();
+        assert_eq!(db.take_woken().len(), 1);
     }
 
     #[test]

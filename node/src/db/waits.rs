@@ -1,6 +1,7 @@
 //! The clients that wait, by their tickets, and the events that wake them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
@@ -32,6 +33,10 @@ pub(crate) enum Wake {
 /// Returns true once a request can continue. Unlike a retry, this needs no message to the thread of the request.
 pub(crate) type Condition = Box<dyn Fn(&Db) -> bool + Send>;
 
+/// A request for several keys, or for all, waits for a moment in which none of them is being removed. While it has a copy of this,
+/// clients get no answer to a removal, since they would begin another one. The removal of an expired value does not begin.
+pub(super) type RemovalHold = Arc<()>;
+
 #[derive(Default)]
 pub(super) struct Waits {
     /// The tasks on other threads, which are woken through a channel, and the number of the last one.
@@ -55,9 +60,7 @@ pub(super) struct Waits {
     /// keys are removed.
     pub(super) removing: Vec<(Vec<Blob>, Ticket)>,
     pub(super) flushing: Vec<Ticket>,
-    /// The monotonic time until which the requests in `removing` get no answer. Their clients would begin further removals, and a
-    /// request for several keys or for all waits for a moment without any.
-    pub(super) removals_held_until: u64,
+    pub(super) removal_hold: RemovalHold,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,
 }
@@ -91,6 +94,10 @@ impl Waits {
 
     pub(super) fn wake_writers(&mut self) {
         std::mem::take(&mut self.writers).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    pub(super) fn holds_removals(&self) -> bool {
+        Arc::strong_count(&self.removal_hold) > 1
     }
 
     pub(super) fn has_writers(&self) -> bool {
