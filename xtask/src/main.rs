@@ -8,7 +8,7 @@
 //! node        the checks with real nodes and clients; planted, soak: two of their campaigns
 //! frameworks  applications, tests and a fuzzer that compare a node with redis-server
 //! book        the site of docs/, and its links
-//! release     the package, its dependencies, and its compatibility
+//! release     the package, its dependencies, and its compatibility; pgo: the fastest build of the node
 //! benches, fuzz, platforms   long campaigns
 //! ```
 
@@ -20,6 +20,7 @@ mod fuzz;
 mod layers;
 mod library;
 mod node;
+mod pgo;
 mod planted;
 mod platforms;
 mod release;

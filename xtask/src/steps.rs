@@ -3,7 +3,8 @@
 use Kind::{Background, Foreground, Manual};
 
 use crate::{
-    Result, benches, book, frameworks, fuzz, layers, library, node, planted, platforms, release, s3, soak,
+    Result, benches, book, frameworks, fuzz, layers, library, node, pgo, planted, platforms, release, s3,
+    soak,
 };
 
 /// A command of `cargo xtask`.
@@ -79,6 +80,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "web", "2 min", library::web, "examples/web in Chromium on two nodes, and its size"),
     step(Manual, "wasm", "3 min", library::wasm, "tests in WebAssembly, under Node.js"),
     step(Manual, "package", "30 s", release::package, "`cargo publish --dry-run`"),
+    step(Manual, "pgo", "30 min", pgo::run, "builds the node with profile-guided optimisation"),
     step(Manual, "advisories", "10 s", release::advisories, "known vulnerabilities of dependencies; needs the internet"),
     step(Manual, "worlds", "4 min", library::worlds, "200 simulated networks with faults, in each configuration"),
     step(Manual, "unit", "3 min", library::unit, "the library's unit tests once more, without serde"),
