@@ -5,7 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::shell::{Run, command, empty_directory, is_update, program, read, report, require, root, target};
+use crate::shell::{
+    Run, command, empty_directory, host, is_update, program, read, report, require, root, target,
+};
 use crate::{Result, node};
 
 const USAGE: &str = "\
@@ -116,8 +118,7 @@ fn all(is_quick: bool) -> Result {
 /// Fails if the cost of a public operation grows faster than n log n without a reason in
 /// `listed.txt`, or if the operation has no row. With a name, prints the costs of such operations.
 pub(crate) fn exponents(name: &[&str]) -> Result {
-    let version = command("rustc -vV").read()?;
-    let host = version.lines().find_map(|line| line.strip_prefix("host: ")).ok_or("rustc names no host")?;
+    let host = host()?;
     // With a target, build scripts are built without counters.
     cargo(&format!("build --quiet --package rejoin-exponents --profile exponents --target {host}"))
         .env("RUSTFLAGS", "-C profile-generate")

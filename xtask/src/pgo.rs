@@ -15,7 +15,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use crate::Result;
-use crate::shell::{Run, Server, command, empty_directory, program, target};
+use crate::shell::{Run, Server, command, empty_directory, host, program, target};
 
 /// The requests of the workload. `#` stands for a number that differs between rounds, and `%` for one of a few.
 const REQUESTS: &str = include_str!("pgo/requests.txt");
@@ -35,15 +35,11 @@ pub(crate) fn run(_: &[&str]) -> Result {
 
 /// Builds the node with a flag for the compiler, and returns its path.
 fn build(flag: &str) -> Result<PathBuf> {
-    let host = command("rustc --print host-tuple").read()?;
+    let host = host()?;
     // With a target, the flag does not apply to build scripts.
     let mut cargo = command("cargo build --release --package rejoin-node --features nats,s3 --target");
-    cargo
-        .arg(host.trim())
-        .env("CARGO_ENCODED_RUSTFLAGS", flag)
-        .env("CARGO_TARGET_DIR", target("pgo"))
-        .run()?;
-    Ok(target("pgo").join(host.trim()).join("release/rejoin"))
+    cargo.arg(&host).env("CARGO_ENCODED_RUSTFLAGS", flag).env("CARGO_TARGET_DIR", target("pgo")).run()?;
+    Ok(target("pgo").join(host).join("release/rejoin"))
 }
 
 fn train(rejoin: &Path) -> Result {

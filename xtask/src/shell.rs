@@ -46,6 +46,11 @@ fn search_path() -> std::ffi::OsString {
     env::join_paths(env::split_paths(&path).chain(last)).unwrap_or(path)
 }
 
+/// Returns the compiler's target for this machine.
+pub(crate) fn host() -> Result<String> {
+    Ok(command("rustc --print host-tuple").read()?.trim().into())
+}
+
 /// Returns whether a program is installed.
 pub(crate) fn is_installed(program: &str) -> bool {
     let file = format!("{program}{}", env::consts::EXE_SUFFIX);
