@@ -46,7 +46,7 @@ pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
 use self::number::Addend;
 pub(crate) use self::number::Number;
-use self::pages::{Base, Pages, Text};
+use self::pages::{Base, PageMap, Pages, Text};
 pub(crate) use self::parts::Part;
 use self::parts::Parts;
 use self::registers::{Registers, Sketch};
@@ -54,7 +54,7 @@ pub(crate) use self::sorted::Sorted;
 use self::stream::Stream;
 pub(crate) use self::value::Value;
 pub(crate) use self::write::{
-    add, changes_increments, clear, clear_increments, copy, delete, edit_stream, patch, raise_registers,
+    add, changed_counters, clear, clear_increments, copy, delete, edit_stream, patch, raise_registers,
     rewrite, rewrite_text, set, set_text,
 };
 pub(crate) use super::blob::{Blob, LongBlob};
@@ -420,7 +420,7 @@ impl<'a> View<'a> {
             !has_others && !rare.registers.is_empty() && rare.registers.is_small()
         };
         self.more.is_some()
-            && self.large().is_none_or(|large| large.chunks.is_empty() && large.pages.len() <= 1)
+            && self.large().is_none_or(|large| large.chunks.is_empty() && large.pages.inner().len() <= 1)
             && self.rare().is_none_or(is_small)
             && self.len() <= MAX_PACKED_MEMBERS
     }
@@ -434,8 +434,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns the changed pages, of this text or of a former one.
-    pub(crate) fn pages(self) -> Option<&'a Pages> {
-        self.large().map(|large| &large.pages).filter(|pages| !pages.is_empty())
+    pub(crate) fn pages(self) -> Option<&'a PageMap> {
+        self.large().map(|large| large.pages.inner()).filter(|pages| !pages.is_empty())
     }
 
     /// Returns the changed pages of texts that were replaced. No reader sees them. It skips the pages of the others.

@@ -1,7 +1,8 @@
 //! Finds the increments of other writers, which a node must not reset until it has [caught up](crate::cluster::catch_up).
 //!
 //! The catch-up lasts as long as a member is away, and each pop or script checks its whole key. [`ForeignIncrements`]
-//! therefore caches the answers for large keys. Local writes cannot change an answer.
+//! therefore caches the answers for large keys. Local writes add no such increments, and after
+//! those of other nodes only their members are searched.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,14 +12,22 @@ use rejoin::{ReplicaId, Version};
 
 use super::Keyspace;
 use super::database::Database;
-use super::entry::{Added, Blob, View, changes_increments};
+use super::entry::{Added, Blob, View, changed_counters};
 
 /// The number of members from which on an answer is cached, and the maximum number of answers.
 const MIN_CACHED_MEMBERS: usize = 128;
 const MAX_CACHED_KEYS: usize = 10_000;
+/// The number of changed members after which all are searched again.
+const MAX_SUSPECTS: usize = 64;
 
-/// For some keys, whether they have such increments.
-pub(super) type ForeignIncrements = RefCell<BTreeMap<Blob, bool>>;
+pub(super) type ForeignIncrements = RefCell<BTreeMap<Blob, Answer>>;
+
+/// Whether a key has such increments.
+pub(super) enum Answer {
+    Yes,
+    /// It has none, except possibly in these members.
+    AtMost(BTreeSet<Blob>),
+}
 
 impl Keyspace {
     /// Returns true if a key, or one of its members, has increments of other writers than `own`.
@@ -33,13 +42,21 @@ impl Keyspace {
         if member.is_some() || view.len() < MIN_CACHED_MEMBERS || self.is_merging() {
             return search();
         }
-        let cached = self.foreign_increments.borrow().get(key).copied();
+        let cached = self.foreign_increments.borrow_mut().get_mut(key).map(|answer| match answer {
+            Answer::Yes => true,
+            Answer::AtMost(suspects) => {
+                suspects.retain(|member| self.search_increments(key, view, Some(member), own));
+                !suspects.is_empty()
+            }
+        });
         cached.unwrap_or_else(|| self.cache_increments(key, search()))
     }
 
     /// Does the same for all keys of a database. A held flush asks at each tick, and finds the same key again.
     pub(crate) fn has_foreign_increments_in(&self, database: Database, own: &BTreeSet<u128>) -> bool {
-        if self.foreign_increments.borrow().iter().any(|(key, has)| *has && Database::of(key) == database) {
+        let is_known =
+            |(key, answer): (&Blob, &Answer)| matches!(answer, Answer::Yes) && Database::of(key) == database;
+        if self.foreign_increments.borrow().iter().any(is_known) {
             return true;
         }
         let mut all = self.all.iter().flat_map(|shard| database.entries(shard, None));
@@ -67,18 +84,28 @@ impl Keyspace {
         if all.len() >= MAX_CACHED_KEYS {
             all.clear();
         }
-        all.insert(key.into(), has_foreign);
+        all.insert(key.into(), if has_foreign { Answer::Yes } else { Answer::AtMost(BTreeSet::new()) });
         has_foreign
     }
 
-    /// Drops the answers that the writes of other nodes since `before` may have changed.
+    /// Updates or drops the answers that the writes of other nodes since `before` may have changed.
     pub(super) fn invalidate_increments_since(&mut self, shard: usize, before: &Version) {
         let all = self.foreign_increments.get_mut();
         let Some(delta) = (!all.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
             return all.clear();
         };
-        let changed = delta.change().iter().filter(|(_, change)| changes_increments(change));
-        changed.for_each(|(key, _)| _ = all.remove(key));
+        for (key, change) in delta.change().iter() {
+            let stays = changed_counters(change).all(|member| match (all.get_mut(key), member) {
+                (Some(Answer::AtMost(suspects)), Some(member)) => {
+                    suspects.insert(member.clone());
+                    suspects.len() <= MAX_SUSPECTS
+                }
+                _ => false,
+            });
+            if !stays {
+                all.remove(key);
+            }
+        }
     }
 
     pub(crate) fn invalidate_increments(&mut self) {
@@ -116,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_cached_until_another_node_changes_an_increment() {
+    fn an_answer_stays_cached_while_another_node_changes_few_increments() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
         [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
         let mut after = |write: fn(&mut Keyspace)| {
@@ -136,9 +163,18 @@ mod tests {
         assert_eq!([after(fill), after(fill)], [(false, false), (true, false)]);
         assert_eq!(
             after(|keys| _ = keys.increment_score(b"top", b"new", 0.5, Condition::default())),
-            (false, true)
+            (true, true)
         );
         assert_eq!(after(|keys| keys.expire(b"top", keys.now + 1_000)), (true, true));
         assert_eq!(after(|keys| _ = keys.remove_scores(b"top", &[b"new"], "zrem")), (false, false));
+        let add_and_remove = |keys: &mut Keyspace| {
+            _ = keys.increment_score(b"top", b"new", 0.5, Condition::default());
+            _ = keys.remove_scores(b"top", &[b"new"], "zrem");
+        };
+        assert_eq!(after(add_and_remove), (true, false));
+        let add_to_all = |keys: &mut Keyspace| {
+            (0..200).for_each(|n| _ = keys.increment_score(b"top", &[n], 1.0, Condition::default()))
+        };
+        assert_eq!(after(add_to_all), (false, true));
     }
 }

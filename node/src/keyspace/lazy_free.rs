@@ -111,7 +111,7 @@ impl RemovedPart {
         more.sorted.edit(|sorted| self.sorted.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
         self.list.iter().for_each(|place| _ = more.list.remove(place));
         if !self.pages.is_empty() {
-            more.large.edit(|large| self.pages.iter().for_each(|page| _ = large.pages.remove(page)));
+            more.large.edit(|large| self.pages.iter().for_each(|page| _ = large.pages.inner().remove(page)));
         }
         if !self.stream.is_empty() {
             edit_stream(more, |from| self.stream.iter().for_each(|part| stream::remove(from, part)));
@@ -488,8 +488,8 @@ impl Keyspace {
 
     /// Hides the expired value of a key, or the remains of a deleted one.
     pub(crate) fn hide_expired(&mut self, key: &[u8]) {
-        // A request for all keys does not wait for hidden ones, so it finds this one again.
-        if self.hidden.contains_key(key) {
+        // A request for all keys does not wait for hidden ones, so it finds this one again. A trimmed one is live.
+        if self.hidden.contains_key(key) || self.is_trimming(key) {
             return;
         }
         if self.view(key).and_then(View::kind).is_some() {
@@ -650,7 +650,7 @@ impl Keyspace {
         let pages = if self.overwritten.contains(key) {
             self.view(key).into_iter().flat_map(View::former_pages).take(len).collect()
         } else {
-            let all = more.large.get().into_iter().flat_map(|large| large.pages.iter().skip(first));
+            let all = more.large.get().into_iter().flat_map(|large| large.pages.inner().iter().skip(first));
             all.take(len).map(|(page, _)| *page).collect()
         };
         let mut part = RemovedPart {

@@ -12,7 +12,9 @@ use rejoin::{DotStore, Replica, Version};
 use super::Keyspace;
 use super::entry::stream::{Id, Part};
 use super::entry::{Blob, Field, Keys, ListPosition, View, delete, view};
-use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart, cost_of, removed_size};
+use super::lazy_free::{
+    Deferral, MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart, cost_of, removed_size,
+};
 use super::members::NodeId;
 use super::ranks::Row;
 use super::types::list::{End, Items};
@@ -31,6 +33,8 @@ pub(crate) enum Trimmed {
     Entries(RangeInclusive<(Id, NodeId)>),
     /// A consumer group, or one of its consumers, with the number of parts that it had.
     Group { name: Blob, consumer: Option<Blob>, len: usize },
+    /// What concurrent reads have left of a destroyed group. No client sees it.
+    Remains(Blob),
 }
 
 impl Trimmed {
@@ -53,15 +57,16 @@ impl Trimmed {
         cost_of(len, || rows.filter_map(|(_, name)| Some(removed_size(name, scores.get(name)?))).sum())
     }
 
-    /// Returns the class and the name of the notification.
-    fn event(&self) -> (u8, &'static str) {
-        match self {
+    /// Returns the class and the name of the notification, if there is one.
+    fn event(&self) -> Option<(u8, &'static str)> {
+        Some(match self {
             Trimmed::Items(_) => (b'l', "ltrim"),
             Trimmed::Rows(_, event) => (b'z', event),
             Trimmed::Entries(_) => (b't', "xtrim"),
             Trimmed::Group { consumer: None, .. } => (b't', "xgroup-destroy"),
             Trimmed::Group { consumer: Some(_), .. } => (b't', "xgroup-delconsumer"),
-        }
+            Trimmed::Remains(_) => return None,
+        })
     }
 
     /// Returns the next part, and the rest if there is one; `None` if another node has removed the value.
@@ -116,6 +121,12 @@ impl Trimmed {
                 part.stream.extend(parts.take_while(|_| is_last));
                 (!is_last).then(|| Trimmed::Group { name, consumer, len: len - part.stream.len() })
             }
+            // Another node may create the group meanwhile.
+            Trimmed::Remains(name) => {
+                let parts = view.stream()?.remains_of(&name)?.parts(&name);
+                let next = take_part(parts.map(|part| (Some(part.name_size()), part)), &mut part.stream);
+                next.map(|_| Trimmed::Remains(name))
+            }
         };
         Some((part, rest))
     }
@@ -154,6 +165,17 @@ impl Keyspace {
         self.changes.add(key);
     }
 
+    /// Begins to remove this many members in parts, and defers the present write until then. Returns false if they
+    /// are few, or if it cannot wait.
+    pub(super) fn defer_for_trim(&mut self, key: &[u8], count: usize, rest: Trimmed) -> bool {
+        let defers = count > MAX_REMOVED_MEMBERS && matches!(self.deferral, Deferral::Allowed);
+        if defers {
+            self.trims.insert(key.into(), Trim { rest, seen: None });
+            self.deferral = Deferral::Deferred;
+        }
+        defers
+    }
+
     pub(crate) fn is_trimming(&self, key: &[u8]) -> bool {
         !self.trims.is_empty() && self.trims.contains_key(key)
     }
@@ -169,7 +191,7 @@ impl Keyspace {
     /// Removes the next part of a key that is merged. It may have expired meanwhile, and be prolonged by another node.
     pub(super) fn trim_some(&mut self, key: &[u8]) {
         let Some((key, Trim { rest, seen })) = self.trims.remove_entry(key) else { return };
-        let (shard, now, (class, event)) = (self.of(&key), self.now, rest.event());
+        let (shard, now, event) = (self.of(&key), self.now, rest.event());
         let unchanged = Unchanged { shard: &self.all[shard], seen: seen.as_ref() };
         let next = self.view(&key).and_then(|view| rest.next_part(view, unchanged));
         self.changes.add(&key);
@@ -186,7 +208,7 @@ impl Keyspace {
                 self.trims.insert(key, Trim { rest, seen });
                 return;
             }
-            self.notify_removal(class, event, &key);
+            event.into_iter().for_each(|(class, event)| self.notify_removal(class, event, &key));
         }
         // Blocked clients with this key were passed over, also for their other keys.
         self.signal_ready(&key);

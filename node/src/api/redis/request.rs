@@ -380,8 +380,11 @@ mod tests {
     use crate::api::redis::multi_shard::Split;
     use crate::cluster::Settings;
     use crate::cluster::quorum::Wanted;
+    use crate::keyspace::entry::stream::{Delivery, Id, Mark};
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
+    use crate::keyspace::members::NodeId;
+    use crate::keyspace::types::stream::Assignment;
 
     /// Runs `EXISTS` at the level `quorum`, shard by shard. After each step, other requests take all room
     /// for waits.
@@ -520,6 +523,43 @@ mod tests {
             }
             assert_eq!(reply.bytes, answer.as_bytes(), "{script}");
             assert!(session.undeclared.is_empty() && db.keys.has(b"k") && !db.keys.is_removing());
+        }
+    }
+
+    #[test]
+    fn a_group_is_created_after_the_remains_of_a_former_one_are_removed_in_parts() {
+        let ends: [fn(&mut Keyspace); 2] =
+            [|keys| keys.destroy_group(b"k", b"g"), |keys| _ = keys.delete(b"k")];
+        for end in ends {
+            let [mut keys, mut other] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+            keys.create_group(b"k", NodeId(1), b"g", Mark::default());
+            other.load(0, keys.replica(0).fork());
+            let pending = (0..10_000).map(|id| (Id::from(id), Delivery::default())).collect();
+            other.assign(b"k", b"g", b"worker", &Assignment { pending, ..Assignment::default() });
+            end(&mut keys);
+            let mut merged = keys.replica(0).fork();
+            merged.join_ref(other.replica(0).state());
+            keys.load(0, merged);
+
+            let mut db = Db::in_memory(keys, Settings::default());
+            let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+            let session = &mut Session { is_authenticated: true, ..Session::default() };
+            let args: Vec<&[u8]> = "XGROUP CREATE k g $ MKSTREAM".split(' ').map(str::as_bytes).collect();
+            Execution { clients, session, reply, args: &args }.begin(&mut db);
+            let mut steps = 0;
+            while let Some(Step::Request(pending)) = session.step.take() {
+                db.resume();
+                steps += 1;
+                let Pending { request, args, answer } = *pending;
+                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
+                    &mut db,
+                    request,
+                    Wake::Retry,
+                    &answer,
+                );
+            }
+            assert!(steps > 2 && reply.bytes == b"+OK\r\n", "{steps}: {}", reply.bytes.escape_ascii());
+            assert_eq!(db.keys.stream(b"k").unwrap().unwrap().group(b"g").unwrap().parts_len(), 1);
         }
     }
 

@@ -16,16 +16,18 @@
 //! | appends `a` | appends `b` | one of them as a whole: that which ends in a further page, or else the later one |
 //! | writes a page | sets or deletes the key | what the other node has left: a page applies only to the text that its writer has seen |
 
+mod store;
+
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
 use rejoin::causality::Ticks;
-use rejoin::kernel::{DotMap, Newtype};
+use rejoin::kernel::Newtype;
 use rejoin::{LwwRegister, element};
 use smallvec::SmallVec;
 
+pub(crate) use self::store::{PageMap, Pages};
 use super::chunks::{CHUNK_BYTES, Written};
 use super::{Blob, LargeText, StringValue, name_of, winner};
 
@@ -34,9 +36,6 @@ pub(crate) const MAX_STRING_BYTES: usize = PAGE_BYTES << u16::BITS;
 /// The maximum length of a string without pages that each change writes as a whole.
 pub(super) const MAX_WHOLE_BYTES: usize = 4 * PAGE_BYTES;
 pub(super) const PAGE_BYTES: usize = 1_024;
-
-/// The pages, by the text to which they apply, and their index.
-pub(crate) type Pages = DotMap<(Base, u16), LwwRegister<Page>>;
 
 /// Names a text by its [time](name_of) and its fingerprint. Two nodes can set different texts at the same time.
 pub(crate) type Base = (Ticks, u32);
@@ -141,8 +140,6 @@ pub(crate) struct Text<'a> {
     /// `None` unless there is a page for this text.
     pages: Option<(&'a Pages, SmallVec<Base, 1>)>,
     len: usize,
-    /// The results of [`followed`](Self::followed), so that reading in pieces takes linear time.
-    followed: RefCell<BTreeMap<u16, Option<u32>>>,
 }
 
 impl<'a> Text<'a> {
@@ -151,7 +148,7 @@ impl<'a> Text<'a> {
     }
 
     pub(super) fn unpaged(written: Written<'a>) -> Self {
-        Text { len: written.len(), written, ..Text::default() }
+        Text { len: written.len(), written, pages: None }
     }
 
     /// Returns a text with its pages; `None` if it has none.
@@ -159,10 +156,12 @@ impl<'a> Text<'a> {
         text: &'a LwwRegister<StringValue>,
         LargeText { chunks, pages }: &'a LargeText,
     ) -> Option<Self> {
-        let bases = bases_of((!pages.is_empty()).then_some(text)?);
+        let bases = bases_of((!pages.inner().is_empty()).then_some(text)?);
         let mut last = SmallVec::<PageVersion<'_>, 2>::new();
         for base in &bases {
-            if let Some(((_, index), register)) = pages.range((*base, 0)..=(*base, u16::MAX)).next_back() {
+            if let Some(((_, index), register)) =
+                pages.inner().range((*base, 0)..=(*base, u16::MAX)).next_back()
+            {
                 last.extend(register.inner().values().map(|version| (*index, version)));
             }
         }
@@ -170,7 +169,7 @@ impl<'a> Text<'a> {
         last.retain(|(other, _)| *other == index);
         let end = usize::from(index) * PAGE_BYTES + merge(&last, None)?.1.bytes.len().min(PAGE_BYTES);
         let written = Written::new(&winner(text)?.1, Some(chunks));
-        Some(Text { len: written.len().max(end), written, pages: Some((pages, bases)), ..Text::default() })
+        Some(Text { len: written.len().max(end), written, pages: Some((pages, bases)) })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -214,7 +213,9 @@ impl<'a> Text<'a> {
         let mut all = SmallVec::<PageVersion<'a>, 2>::new();
         let Some((pages, bases)) = &self.pages else { return all };
         for base in bases {
-            for ((_, index), register) in pages.range((*base, *indices.start())..=(*base, *indices.end())) {
+            for ((_, index), register) in
+                pages.inner().range((*base, *indices.start())..=(*base, *indices.end()))
+            {
                 all.extend(register.inner().values().map(|version| (*index, version)));
             }
         }
@@ -237,24 +238,27 @@ impl<'a> Text<'a> {
     /// Returns the append to a page that the next one continues, if the page has concurrent appends. The choice for
     /// the next one may depend on a further one, and so on.
     fn followed(&self, index: u16) -> Option<u32> {
-        let (mut known, mut run) = (self.followed.borrow_mut(), Vec::new());
-        for at in index..=u16::MAX {
-            let versions = self.versions(at..=at);
-            let is_contested = versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append);
-            if !is_contested && at == index {
-                return None;
+        let is_contested = |versions: &[PageVersion<'_>]| {
+            versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append)
+        };
+        let (pages, bases) = self.pages.as_ref().filter(|_| is_contested(&self.versions(index..=index)))?;
+        pages.with_choices(bases, |known| {
+            let mut run = Vec::new();
+            for at in index..=u16::MAX {
+                let versions = self.versions(at..=at);
+                let is_last = known.contains_key(&at) || !is_contested(&versions);
+                run.push((at, versions));
+                if is_last {
+                    break;
+                }
             }
-            run.push((at, versions));
-            if !is_contested || known.contains_key(&at) {
-                break;
+            let mut followed = None;
+            for (at, versions) in run.iter().rev() {
+                let winner = choose(versions, *known.entry(*at).or_insert(followed));
+                followed = winner.and_then(|(_, page)| page.followed());
             }
-        }
-        let mut followed = None;
-        for (at, versions) in run.iter().rev() {
-            let winner = choose(versions, *known.entry(*at).or_insert(followed));
-            followed = winner.and_then(|(_, page)| page.followed());
-        }
-        known[&index]
+            known[&index]
+        })
     }
 
     /// Returns the length after some patches.
@@ -422,7 +426,9 @@ mod tests {
                 }
             }
             lima.join_ref(oslo.state());
-            let (expected, [up, down]) = (read(&oslo), [(); 2].map(|()| lima.view().text().unwrap()));
+            let copy = lima.fork();
+            let (expected, [up, down]) =
+                (read(&oslo), [&lima, &copy].map(|node| node.view().text().unwrap()));
             let starts = (0..expected.len()).step_by(PAGE_BYTES);
             let is_right = |text: &Text<'_>, at: usize| *text.get(at..at + 1) == expected[at..=at];
             let allocated = allocation_counter::measure(|| {
@@ -432,6 +438,55 @@ mod tests {
             allocated.bytes_total
         };
         assert!(work(400) < 10 * work(50));
+    }
+
+    /// The oracle is a copy, which has no cache.
+    #[test]
+    fn kept_choices_stay_right_after_any_write_or_delta() {
+        for seed in 0..100 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut nodes = [(); 3].map(|()| Replica::<Entry>::new());
+            let mut deltas = Vec::new();
+            for now in 1..60 {
+                let node = &mut nodes[random.usize(..3)];
+                let len = node.view().text().map_or(0, |text| text.len());
+                let (at, size, granularity) = match random.u8(..10) {
+                    0 => (random.usize(..len + 3_000), 1, Granularity::Bits),
+                    1 => (random.usize(..=len), random.usize(1..2_000), Granularity::Bytes),
+                    2..6 => (len, random.usize(1..5_000), Granularity::Bytes),
+                    _ => (0, 0, Granularity::Bytes),
+                };
+                if size == 0 {
+                    let arrived = deltas.iter().take(random.usize(..=deltas.len()));
+                    arrived.cloned().for_each(|delta| _ = node.apply(delta));
+                } else {
+                    let bytes = vec![random.u8(..); size];
+                    deltas.push(node.edit_at(now, |entry| patch(entry, &[(at, &bytes)], granularity)).delta);
+                }
+                let (expected, Some(text)) = (read(&node.fork()), node.view().text()) else { continue };
+                for at in (random.usize(..=text.len())..text.len()).step_by(PAGE_BYTES) {
+                    assert_eq!(*text.get(at..at + 1), expected[at..=at], "seed {seed}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_read_within_concurrent_appends_stays_short_while_nodes_append() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Replica::<Entry>::new());
+        let append = |node: &mut Replica<Entry>, len| {
+            let at = node.view().text().map_or(0, |text| text.len());
+            node.edit_at(1, |entry| patch(entry, &[(at, &vec![1; len])], Granularity::Bytes)).delta
+        };
+        let (from_oslo, from_lima) = (append(&mut oslo, 500_000), append(&mut lima, 400_000));
+        oslo.apply(from_lima);
+        lima.apply(from_oslo);
+        let work = [(); 4].map(|()| {
+            lima.apply(append(&mut oslo, 100));
+            oslo.apply(append(&mut lima, 100));
+            allocation_counter::measure(|| _ = oslo.view().text().unwrap().get(0..1)).bytes_total
+        });
+        assert!(work[0] > 20_000 && work[1..].iter().all(|bytes| *bytes < 5_000), "{work:?}");
     }
 
     #[test]

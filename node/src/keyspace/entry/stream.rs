@@ -221,6 +221,11 @@ impl Stream {
         self.groups.get(name).filter(|group| !group.creations.is_empty())
     }
 
+    /// Returns the state that reads have left which were concurrent with the end of a group.
+    pub(crate) fn remains_of(&self, name: &[u8]) -> Option<&Group> {
+        self.groups.get(name).filter(|group| group.creations.is_empty())
+    }
+
     pub(crate) fn all_groups(&self) -> impl Iterator<Item = (&Blob, &Group)> {
         self.groups.iter().filter(|(_, group)| !group.creations.is_empty())
     }

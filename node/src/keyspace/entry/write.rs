@@ -7,13 +7,13 @@ use rejoin::kernel::{Change, Editable, Handle};
 use super::chunks::write_text;
 use super::deadline::{carry_over, expire, repeat_expiry};
 use super::hyperloglog::Register;
-use super::pages::{Granularity, MAX_WHOLE_BYTES, Patch, bases_of};
+use super::pages::{Granularity, MAX_WHOLE_BYTES, Pages, Patch, bases_of};
 use super::parts::Parts;
 use super::registers::{self, Registers, Sketch};
 use super::stream::{self, Stream};
 use super::{
-    Added, BLANK, CONTINUED, Collections, Entry, Item, Kind, LongBlob, NEVER, Part, Sorted, StringValue,
-    name_of, set_field, view, winner,
+    Added, BLANK, Blob, CONTINUED, Collections, Entry, Item, Kind, LongBlob, NEVER, Part, Sorted,
+    StringValue, name_of, set_field, view, winner,
 };
 
 /// The number of a former text's pages that a write of pages removes.
@@ -105,9 +105,9 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>], granul
             for (index, page) in pages {
                 // A concurrent `DEL` may have seen only some of the texts, and must leave this write whole.
                 for other in others.iter().filter(|_| page.is_origin()) {
-                    large.pages.entry((*other, index)).set(page.clone());
+                    Pages::set(&mut large.pages, (*other, index), page.clone());
                 }
-                large.pages.entry((*base, index)).set(page);
+                Pages::set(&mut large.pages, (*base, index), page);
             }
         });
     });
@@ -123,7 +123,7 @@ fn drop_unread(entry: &mut Handle<'_, Entry>) {
     if view(entry).registers().is_some() || !pages.is_empty() {
         entry.more.edit(|more| {
             more.rare.edit(|rare| Registers::clear(&mut rare.registers));
-            more.large.edit(|large| pages.iter().for_each(|page| _ = large.pages.remove(page)));
+            more.large.edit(|large| pages.iter().for_each(|page| _ = large.pages.inner().remove(page)));
         });
     }
 }
@@ -200,11 +200,12 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>)
     }
 }
 
-/// Returns true if a change adds or removes increments, of the value or of its members.
-pub(crate) fn changes_increments(change: &<Entry as Editable>::Change) -> bool {
-    let is_added = |added: &<Added as Editable>::Change| !added.is_empty();
+/// Returns the members whose increments a change adds or removes, and `None` for those of the value.
+pub(crate) fn changed_counters(change: &<Entry as Editable>::Change) -> impl Iterator<Item = Option<&Blob>> {
     let members =
         change.more.get().into_iter().flat_map(|more| [Some(&more.hash), more.sorted.get()]).flatten();
-    let mut added = members.flat_map(|fields| fields.iter()).filter_map(|(_, field)| field.added.get());
-    added.any(is_added) || change.extras.get().is_some_and(|extras| is_added(&extras.added))
+    let members =
+        members.flat_map(|fields| fields.iter()).map(|(name, field)| (Some(name), field.added.get()));
+    let all = members.chain([(None, change.extras.get().map(|extras| &extras.added))]);
+    all.filter(|(_, added)| added.is_some_and(|added| !added.is_empty())).map(|(name, _)| name)
 }

@@ -7,6 +7,7 @@ mod reading;
 use std::ops::RangeInclusive;
 
 pub(in crate::api::redis) use self::reading::{StreamWait, awaits_new_entries, resolve_ids};
+use super::table::SECOND;
 use super::{
     ADDS, Args, Call, Command, Flags, NO_KEY, NONE, ONE, Outcome, SYNTAX, read, subcommands, whole, write,
     wrong_number,
@@ -15,9 +16,6 @@ use crate::api::redis::reply::Reply;
 use crate::keyspace::entry::stream::{Fields, Id, Mark, Stream, StreamEntry};
 use crate::keyspace::members::NodeId;
 use crate::keyspace::trim::Trimmed;
-
-/// The key follows a subcommand.
-const SECOND: (i32, i32, i32) = (2, 2, 1);
 
 // A full node still lets consumers work off a stream, as Redis does. They claim the memory that they need.
 pub(super) const COMMANDS: &[Command] = &[

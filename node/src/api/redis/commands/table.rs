@@ -48,6 +48,8 @@ pub(super) const NONE: Positions = (0, 0, 0);
 pub(super) const COUNTED: Positions = (0, 1, 0);
 pub(super) const COUNTED_AFTER_ONE: Positions = (0, 2, 0);
 pub(super) const ONE: Positions = (1, 1, 1);
+/// The key follows a subcommand.
+pub(super) const SECOND: Positions = (2, 2, 1);
 pub(super) const TWO: Positions = (1, 2, 1);
 pub(super) const ALL: Positions = (1, -1, 1);
 
@@ -347,7 +349,7 @@ impl Command {
         let is_apart = || self.keys_of(args).split_first().is_some_and(|(first, rest)| !rest.contains(first));
         self.is_write()
             && self.shards.is_none()
-            && (self.keys == ONE && self.more_keys.is_none()
+            && ([ONE, SECOND].contains(&self.keys) && self.more_keys.is_none()
                 || matches!(self.resets, Resets::First) && is_apart())
     }
 
