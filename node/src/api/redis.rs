@@ -519,6 +519,7 @@ impl Connections {
         self.resume_steps(db);
         self.clients.serve_blocked(db, None);
         self.clients.time_out_blocked(db);
+        db.end_blocked_turn();
         commands::deliver(db, &mut self.clients, None);
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::Db;
+use super::waits::RemovalHold;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
@@ -13,6 +14,9 @@ pub(super) struct Blocking {
     /// All clients, including those that wait for no key, by their deadlines and ranks.
     deadlines: BTreeMap<(u64, u64), Ticket>,
     last_rank: u64,
+    /// The hold of the clients that were passed over during a trim. They share it, since one that finds no member
+    /// afterwards is not tried again, and would keep its own.
+    removal_hold: Option<RemovalHold>,
 }
 
 /// The clients that compete for the same members: those of a key, or the readers of one of its consumer groups.
@@ -64,6 +68,20 @@ impl Db {
         self.keys.set_has_waiters(!blocking.queues.is_empty());
     }
 
+    /// Returns true if a blocked client must be passed over, since this key of its request is being trimmed.
+    pub(crate) fn awaits_trim(&mut self, key: &[u8]) -> bool {
+        let is_trimming = self.keys.is_trimming(key);
+        if is_trimming {
+            self.blocking.removal_hold.get_or_insert_with(|| self.waits.removal_hold.clone());
+        }
+        is_trimming
+    }
+
+    /// Records that the blocked clients have had their turn.
+    pub(crate) fn end_blocked_turn(&mut self) {
+        self.blocking.removal_hold.take_if(|_| !self.keys.has_trims());
+    }
+
     /// Returns the clients whose deadlines have passed.
     pub(crate) fn timed_out(&self) -> Vec<Ticket> {
         let over = self.blocking.deadlines.range(..=(self.cluster.uptime(), u64::MAX));
@@ -102,7 +120,22 @@ mod tests {
     use crate::cluster::Settings;
     use crate::keyspace::Keyspace;
     use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::trim::Trimmed;
     use crate::keyspace::types::list::End;
+
+    #[test]
+    fn a_client_that_is_passed_over_holds_removals_until_a_turn_without_trims() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        assert!(!db.awaits_trim(b"a") && !db.waits.holds_removals());
+        [b"a", b"b"].into_iter().for_each(|key| db.keys.begin_trim(key, Trimmed::Items(Vec::new())));
+        assert!(db.awaits_trim(b"a"));
+        for (key, holds) in [(b"a", true), (b"b", false)] {
+            db.keys.finish_removal(key);
+            assert!(db.waits.holds_removals());
+            db.end_blocked_turn();
+            assert_eq!(db.waits.holds_removals(), holds);
+        }
+    }
 
     #[test]
     fn a_key_is_ready_once_however_often_it_was_written() {

@@ -95,7 +95,7 @@ pub(crate) struct Request {
     pub(crate) is_admitted: bool,
     /// True if the request had arrived before the read quorum of an earlier one, for the same shards.
     pub(crate) has_read_quorum: bool,
-    /// True once it has waited for the removal of one of several keys.
+    /// True once it has waited for the removal of a key.
     has_awaited_removal: bool,
     removal_hold: Option<RemovalHold>,
     next: Stage,
@@ -157,7 +157,7 @@ impl Db {
         wake: Wake,
         operation: &mut impl Operation,
     ) -> Result<Progress, Error> {
-        request.removal_hold = None;
+        let removal_hold = request.removal_hold.take();
         match wake {
             Wake::Loaded(pin) => request.pin = pin?,
             Wake::Quorum(Outcome { shortfall: Some(shortfall), .. }) => {
@@ -207,7 +207,8 @@ impl Db {
                 };
             }
             if operation.must_yield() {
-                request.pin = self.pin(&request.shards);
+                // Its keys must still be free when its turn comes.
+                (request.pin, request.removal_hold) = (self.pin(&request.shards), removal_hold);
                 self.retry(ticket);
                 return Ok(Progress::Waiting);
             }
@@ -327,13 +328,11 @@ impl Db {
         }
         let (keys, is_write) = (&mut self.keys, operation.is_write());
         let used = operation.keys();
-        let (uses_all, uses_several) =
-            (used.is_none() || operation.uses_other_keys(), used.as_ref().is_some_and(|used| used.len() > 1));
+        let uses_all = used.is_none() || operation.uses_other_keys();
         if let Some(key) = used.into_iter().flatten().find(|key| !keys.prepare(key, is_write)) {
             self.waits.check_room(ticket)?;
-            // Other clients may begin the removal of one key while the request waits for that of the next.
-            if (uses_several || uses_all)
-                && keys.must_await_removal(Some(&key), is_write)
+            // Other clients may begin a further removal each time before the request has its turn.
+            if keys.must_await_removal(Some(&key), is_write)
                 && std::mem::replace(&mut request.has_awaited_removal, true)
             {
                 request.removal_hold = Some(self.waits.removal_hold.clone());
@@ -550,6 +549,42 @@ mod tests {
         assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Both), Ok(Progress::Done));
         db.free_some();
         assert_eq!(db.take_woken().len(), 1);
+    }
+
+    #[test]
+    fn a_request_that_yields_keeps_its_hold() {
+        struct Script(bool);
+        impl Operation for Script {
+            fn would_reset(&self, _: &Db) -> bool {
+                false
+            }
+            fn keys(&self) -> Option<Vec<Blob>> {
+                Some(vec![b"a"[..].into()])
+            }
+            fn must_yield(&self) -> bool {
+                self.0
+            }
+            fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
+                false
+            }
+        }
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut request = Request::new([0][..].into(), Consistency::One, 1_000);
+        for holds in [false, true] {
+            (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| _ = db.keys.add_members(b"a", &[&n.to_be_bytes()]));
+            db.keys.allow_parts();
+            db.keys.delete_lazily(b"a");
+            for _ in 0..3 {
+                assert_eq!(
+                    db.advance(TICKET, &mut request, Wake::Retry, &mut Script(true)),
+                    Ok(Progress::Waiting)
+                );
+                assert_eq!(db.waits.holds_removals(), holds);
+                db.keys.finish_removal(b"a");
+            }
+        }
+        assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut Script(false)), Ok(Progress::Done));
+        assert!(!db.waits.holds_removals());
     }
 
     #[test]

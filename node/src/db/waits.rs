@@ -33,7 +33,7 @@ pub(crate) enum Wake {
 /// Returns true once a request can continue. Unlike a retry, this needs no message to the thread of the request.
 pub(crate) type Condition = Box<dyn Fn(&Db) -> bool + Send>;
 
-/// A request for several keys, or for all, waits for a moment in which none of them is being removed. While it has a copy of this,
+/// A request waits for a moment in which none of its keys is being removed. While it has a copy of this,
 /// clients get no answer to a removal, since they would begin another one. The removal of an expired value does not begin.
 pub(super) type RemovalHold = Arc<()>;
 

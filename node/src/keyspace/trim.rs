@@ -176,8 +176,12 @@ impl Keyspace {
         defers
     }
 
+    pub(crate) fn has_trims(&self) -> bool {
+        !self.trims.is_empty()
+    }
+
     pub(crate) fn is_trimming(&self, key: &[u8]) -> bool {
-        !self.trims.is_empty() && self.trims.contains_key(key)
+        self.has_trims() && self.trims.contains_key(key)
     }
 
     /// Completes the trim of a key, if one is under way.

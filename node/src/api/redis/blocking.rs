@@ -107,7 +107,7 @@ impl Clients {
         let is_gone = client.has_left || client.is_broken || client.session.is_over || db.is_stopping;
         let (session, reply) = (&mut client.session, &mut client.reply);
         let is_postponed = session.blocked.as_ref().is_some_and(|blocked| {
-            db.keys.may_delay() && blocked.has_key(|key| db.keys.is_trimming(key))
+            db.keys.has_trims() && blocked.has_key(|key| db.awaits_trim(key))
                 || blocked.must_catch_up(db, session.database)
         });
         if is_postponed {
@@ -168,7 +168,7 @@ impl Clients {
         for ticket in db.timed_out() {
             let Some(mut client) = self.take_waiting(ticket) else { continue };
             // A client that is passed over may have its answer already.
-            if client.session.blocked.as_ref().is_some_and(|it| !it.has_key(|key| db.keys.is_trimming(key))) {
+            if client.session.blocked.as_ref().is_some_and(|it| !it.has_key(|key| db.awaits_trim(key))) {
                 // A wait without keys is a pause, which does not fail.
                 let has_slept = client.session.unblock(db).is_some_and(|it| it.wait.queues.is_empty());
                 let before = client.reply.bytes.len();
