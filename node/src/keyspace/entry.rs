@@ -54,7 +54,7 @@ pub(crate) use self::sorted::Sorted;
 use self::stream::Stream;
 pub(crate) use self::value::Value;
 pub(crate) use self::write::{
-    add, changed_counters, clear, clear_increments, copy, delete, edit_stream, patch, raise_registers,
+    add, clear, clear_increments, copy, delete, edit_stream, incremented_members, patch, raise_registers,
     rewrite, rewrite_text, set, set_text,
 };
 pub(crate) use super::blob::{Blob, LongBlob};

@@ -7,26 +7,31 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use rejoin::Version;
 use rejoin::kernel::Newtype;
-use rejoin::{ReplicaId, Version};
 
 use super::Keyspace;
 use super::database::Database;
-use super::entry::{Added, Blob, View, changed_counters};
+use super::entry::{Added, Blob, incremented_members};
 
 /// The number of members from which on an answer is cached, and the maximum number of answers.
 const MIN_CACHED_MEMBERS: usize = 128;
 const MAX_CACHED_KEYS: usize = 10_000;
-/// The number of changed members after which all are searched again.
-const MAX_SUSPECTS: usize = 64;
+/// The maximum number of members in an answer.
+const MAX_FOUND_MEMBERS: usize = 64;
 
-pub(super) type ForeignIncrements = RefCell<BTreeMap<Blob, Answer>>;
+#[derive(Default)]
+pub(super) struct ForeignIncrements {
+    answers: RefCell<BTreeMap<Blob, Answer>>,
+    /// The key that has held the last flush of a database.
+    found: RefCell<BTreeMap<Database, Blob>>,
+}
 
-/// Whether a key has such increments.
-pub(super) enum Answer {
-    Yes,
-    /// It has none, except possibly in these members.
-    AtMost(BTreeSet<Blob>),
+/// Members of a key that had increments, possibly of other writers. Each use checks them again.
+struct Answer {
+    members: BTreeSet<Blob>,
+    /// True if no other member has any of those.
+    is_complete: bool,
 }
 
 impl Keyspace {
@@ -38,78 +43,71 @@ impl Keyspace {
         own: &BTreeSet<u128>,
     ) -> bool {
         let Some(view) = self.view(key) else { return false };
-        let search = || self.search_increments(key, view, member, own);
+        let is_foreign = |added: &Added| self.is_foreign(key, added, own);
         if member.is_some() || view.len() < MIN_CACHED_MEMBERS || self.is_merging() {
-            return search();
+            return view.increments(member).any(is_foreign);
         }
-        let cached = self.foreign_increments.borrow_mut().get_mut(key).map(|answer| match answer {
-            Answer::Yes => true,
-            Answer::AtMost(suspects) => {
-                suspects.retain(|member| self.search_increments(key, view, Some(member), own));
-                !suspects.is_empty()
+        if view.added().is_some_and(is_foreign) {
+            return true;
+        }
+        let mut answers = self.foreign_increments.answers.borrow_mut();
+        if let Some(Answer { members, is_complete }) = answers.get_mut(key) {
+            members.retain(|member| view.increments(Some(member)).any(is_foreign));
+            if *is_complete || !members.is_empty() {
+                return !members.is_empty();
             }
-        });
-        cached.unwrap_or_else(|| self.cache_increments(key, search()))
+        }
+        let mut fields = [view.hash(), view.sorted()].into_iter().flatten().flatten();
+        let found = fields.find(|(_, field)| field.added.get().is_some_and(is_foreign));
+        if answers.len() >= MAX_CACHED_KEYS {
+            answers.clear();
+        }
+        let members = found.iter().map(|(member, _)| Blob::clone(member)).collect();
+        answers.insert(key.into(), Answer { members, is_complete: found.is_none() });
+        found.is_some()
     }
 
     /// Does the same for all keys of a database. A held flush asks at each tick, and finds the same key again.
     pub(crate) fn has_foreign_increments_in(&self, database: Database, own: &BTreeSet<u128>) -> bool {
-        let is_known =
-            |(key, answer): (&Blob, &Answer)| matches!(answer, Answer::Yes) && Database::of(key) == database;
-        if self.foreign_increments.borrow().iter().any(is_known) {
+        let mut found = self.foreign_increments.found.borrow_mut();
+        if found.get(&database).is_some_and(|key| self.has_foreign_increments(key, None, own)) {
             return true;
         }
         let mut all = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let found = all.find(|(key, entry)| self.search_increments(key, entry.peek().view(), None, own));
-        found.is_some_and(|(key, _)| self.cache_increments(key, true))
+        let first = all.find(|(key, entry)| {
+            entry.peek().view().increments(None).any(|added| self.is_foreign(key, added, own))
+        });
+        found.extend(first.map(|(key, _)| (database, key.clone())));
+        first.is_some()
     }
 
-    fn search_increments(
-        &self,
-        key: &[u8],
-        view: View<'_>,
-        member: Option<&[u8]>,
-        own: &BTreeSet<u128>,
-    ) -> bool {
+    fn is_foreign(&self, key: &[u8], added: &Added, own: &BTreeSet<u128>) -> bool {
         let shard = &self.all[self.of(key)];
-        let is_foreign = |id: ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
-        view.increments(member).any(|added: &Added| {
-            let parts = added.parts.get().into_iter().flat_map(|parts| shard.writers_of(parts.inner()));
-            shard.writers_of(added.whole.inner()).chain(parts).any(is_foreign)
-        })
+        let parts = added.parts.get().into_iter().flat_map(|parts| shard.writers_of(parts.inner()));
+        let mut writers = shard.writers_of(added.whole.inner()).chain(parts);
+        writers.any(|id| id != shard.id() && !own.contains(&id.as_u128()))
     }
 
-    fn cache_increments(&self, key: &[u8], has_foreign: bool) -> bool {
-        let mut all = self.foreign_increments.borrow_mut();
-        if all.len() >= MAX_CACHED_KEYS {
-            all.clear();
-        }
-        all.insert(key.into(), if has_foreign { Answer::Yes } else { Answer::AtMost(BTreeSet::new()) });
-        has_foreign
-    }
-
-    /// Updates or drops the answers that the writes of other nodes since `before` may have changed.
+    /// Adds the members to which other nodes have added since `before` to the answers.
     pub(super) fn invalidate_increments_since(&mut self, shard: usize, before: &Version) {
-        let all = self.foreign_increments.get_mut();
-        let Some(delta) = (!all.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
-            return all.clear();
+        let answers = self.foreign_increments.answers.get_mut();
+        let Some(delta) = (!answers.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
+            return answers.clear();
         };
         for (key, change) in delta.change().iter() {
-            let stays = changed_counters(change).all(|member| match (all.get_mut(key), member) {
-                (Some(Answer::AtMost(suspects)), Some(member)) => {
-                    suspects.insert(member.clone());
-                    suspects.len() <= MAX_SUSPECTS
+            let Some(answer) = answers.get_mut(key) else { continue };
+            for member in incremented_members(change) {
+                if answer.members.len() >= MAX_FOUND_MEMBERS {
+                    answer.is_complete = false;
+                    break;
                 }
-                _ => false,
-            });
-            if !stays {
-                all.remove(key);
+                answer.members.insert(member.clone());
             }
         }
     }
 
     pub(crate) fn invalidate_increments(&mut self) {
-        self.foreign_increments.get_mut().clear();
+        self.foreign_increments.answers.get_mut().clear();
     }
 }
 
@@ -142,39 +140,34 @@ mod tests {
         assert!(allocated.bytes_total < 5_000, "{allocated:?}");
     }
 
+    // Only debug builds count visits.
+    #[cfg(debug_assertions)]
     #[test]
-    fn an_answer_stays_cached_while_another_node_changes_few_increments() {
+    fn a_large_key_is_searched_again_only_if_the_members_that_were_found_have_no_increments_left() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
         [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
-        let mut after = |write: fn(&mut Keyspace)| {
-            write(&mut lima);
+        let mut after = |write: fn(&mut Keyspace, &[u8]), members: std::ops::Range<u16>| {
+            members.for_each(|n| write(&mut lima, &n.to_be_bytes()));
             let before = oslo.watch(0);
             oslo.all[0].apply(lima.all[0].since(&before).unwrap());
             oslo.merged(0, &before);
-            let is_cached = !oslo.foreign_increments.get_mut().is_empty();
+            let visits = rejoin::sim::visits();
             let has = oslo.has_foreign_increments(b"top", None, &BTreeSet::new());
+            let has_searched = rejoin::sim::visits() - visits > 5_000;
             let found = Database::all().filter(|it| oslo.has_foreign_increments_in(*it, &BTreeSet::new()));
             assert_eq!(found.count(), usize::from(has));
-            (is_cached, has)
+            (has_searched, has)
         };
-        let fill = |keys: &mut Keyspace| {
-            (0..200).for_each(|n| _ = keys.set_scores(b"top", &[(1.0, &[n])], Condition::default()))
+        let set = |keys: &mut Keyspace, name: &[u8]| {
+            _ = keys.set_scores(b"top", &[(1.0, name)], Condition::default())
         };
-        assert_eq!([after(fill), after(fill)], [(false, false), (true, false)]);
-        assert_eq!(
-            after(|keys| _ = keys.increment_score(b"top", b"new", 0.5, Condition::default())),
-            (true, true)
-        );
-        assert_eq!(after(|keys| keys.expire(b"top", keys.now + 1_000)), (true, true));
-        assert_eq!(after(|keys| _ = keys.remove_scores(b"top", &[b"new"], "zrem")), (false, false));
-        let add_and_remove = |keys: &mut Keyspace| {
-            _ = keys.increment_score(b"top", b"new", 0.5, Condition::default());
-            _ = keys.remove_scores(b"top", &[b"new"], "zrem");
+        let add = |keys: &mut Keyspace, name: &[u8]| {
+            _ = keys.increment_score(b"top", name, 0.5, Condition::default())
         };
-        assert_eq!(after(add_and_remove), (true, false));
-        let add_to_all = |keys: &mut Keyspace| {
-            (0..200).for_each(|n| _ = keys.increment_score(b"top", &[n], 1.0, Condition::default()))
-        };
-        assert_eq!(after(add_to_all), (false, true));
+        let remove = |keys: &mut Keyspace, name: &[u8]| _ = keys.remove_scores(b"top", &[name], "zrem");
+        assert_eq!([after(set, 0..8_000), after(set, 0..200)], [(true, false), (false, false)]);
+        assert_eq!([after(add, 7_999..8_000), after(remove, 7_900..8_000)], [(false, true), (false, false)]);
+        assert_eq!([after(add, 7_000..7_200), after(remove, 7_000..7_100)], [(false, true), (true, true)]);
+        assert_eq!([after(add, 7_100..7_101), after(remove, 7_100..7_200)], [(false, true), (true, false)]);
     }
 }

@@ -27,6 +27,7 @@ use rejoin::kernel::Newtype;
 use rejoin::{LwwRegister, element};
 use smallvec::SmallVec;
 
+use self::store::Choices;
 pub(crate) use self::store::{PageMap, Pages};
 use super::chunks::{CHUNK_BYTES, Written};
 use super::{Blob, LargeText, StringValue, name_of, winner};
@@ -111,6 +112,11 @@ pub(super) fn bases_of(texts: &LwwRegister<StringValue>) -> SmallVec<Base, 1> {
         winner => bases.extend(winner.map(base)),
     }
     bases
+}
+
+/// Returns true if the versions of a page come from different appends.
+fn is_contested(versions: &[PageVersion<'_>]) -> bool {
+    versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append)
 }
 
 /// Returns the one of a page's concurrent versions that wins. `followed` is the append that the next page continues.
@@ -238,27 +244,42 @@ impl<'a> Text<'a> {
     /// Returns the append to a page that the next one continues, if the page has concurrent appends. The choice for
     /// the next one may depend on a further one, and so on.
     fn followed(&self, index: u16) -> Option<u32> {
-        let is_contested = |versions: &[PageVersion<'_>]| {
-            versions.array_windows().any(|[a, b]| a.1.1.append != b.1.1.append)
-        };
         let (pages, bases) = self.pages.as_ref().filter(|_| is_contested(&self.versions(index..=index)))?;
-        pages.with_choices(bases, |known| {
-            let mut run = Vec::new();
-            for at in index..=u16::MAX {
-                let versions = self.versions(at..=at);
-                let is_last = known.contains_key(&at) || !is_contested(&versions);
-                run.push((at, versions));
-                if is_last {
-                    break;
+        pages.with_choices(bases, |Choices { known, changed }| {
+            // Most writes leave the choices for the pages before them as they were.
+            while let Some(at) = changed.pop_last() {
+                known.remove(&at);
+                let Some((before, old)) =
+                    at.checked_sub(1).and_then(|before| Some((before, *known.get(&before)?)))
+                else {
+                    continue;
+                };
+                let winner = choose(&self.versions(at..=at), self.resolve(at, known));
+                if winner.and_then(|(_, page)| page.followed()) != old {
+                    known.extract_if(..=before, |_, _| true).for_each(drop);
                 }
             }
-            let mut followed = None;
-            for (at, versions) in run.iter().rev() {
-                let winner = choose(versions, *known.entry(*at).or_insert(followed));
-                followed = winner.and_then(|(_, page)| page.followed());
-            }
-            known[&index]
+            self.resolve(index, known)
         })
+    }
+
+    /// Does the same with the results that are known, and adds the new ones to them.
+    fn resolve(&self, index: u16, known: &mut BTreeMap<u16, Option<u32>>) -> Option<u32> {
+        let mut run = Vec::new();
+        for at in index..=u16::MAX {
+            let versions = self.versions(at..=at);
+            let is_last = known.contains_key(&at) || !is_contested(&versions);
+            run.push((at, versions));
+            if is_last {
+                break;
+            }
+        }
+        let mut followed = None;
+        for (at, versions) in run.iter().rev() {
+            let winner = choose(versions, *known.entry(*at).or_insert(followed));
+            followed = winner.and_then(|(_, page)| page.followed());
+        }
+        known[&index]
     }
 
     /// Returns the length after some patches.
@@ -443,7 +464,7 @@ mod tests {
     /// The oracle is a copy, which has no cache.
     #[test]
     fn kept_choices_stay_right_after_any_write_or_delta() {
-        for seed in 0..100 {
+        for seed in 0..300 {
             let mut random = fastrand::Rng::with_seed(seed);
             let mut nodes = [(); 3].map(|()| Replica::<Entry>::new());
             let mut deltas = Vec::new();
@@ -472,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_within_concurrent_appends_stays_short_while_nodes_append() {
+    fn a_read_within_concurrent_appends_stays_short_while_nodes_write() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Replica::<Entry>::new());
         let append = |node: &mut Replica<Entry>, len| {
             let at = node.view().text().map_or(0, |text| text.len());
@@ -484,6 +505,7 @@ mod tests {
         let work = [(); 4].map(|()| {
             lima.apply(append(&mut oslo, 100));
             oslo.apply(append(&mut lima, 100));
+            oslo.apply(lima.edit_at(1, |entry| patch(entry, &[(399_000, b"x")], Granularity::Bytes)).delta);
             allocation_counter::measure(|| _ = oslo.view().text().unwrap().get(0..1)).bytes_total
         });
         assert!(work[0] > 20_000 && work[1..].iter().all(|bytes| *bytes < 5_000), "{work:?}");

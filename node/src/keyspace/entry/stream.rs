@@ -227,7 +227,7 @@ impl Stream {
     }
 
     pub(crate) fn all_groups(&self) -> impl Iterator<Item = (&Blob, &Group)> {
-        self.groups.iter().filter(|(_, group)| !group.creations.is_empty())
+        self.group_names.iter().filter_map(|name| Some((name, self.group(name)?)))
     }
 
     /// Returns the number of entries that a group has read, and the number that it has yet to read.

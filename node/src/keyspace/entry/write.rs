@@ -2,7 +2,7 @@
 
 use rejoin::OrSet;
 use rejoin::causality::Stamp;
-use rejoin::kernel::{Change, Editable, Handle};
+use rejoin::kernel::{Editable, Handle};
 
 use super::chunks::write_text;
 use super::deadline::{carry_over, expire, repeat_expiry};
@@ -200,12 +200,14 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>)
     }
 }
 
-/// Returns the members whose increments a change adds or removes, and `None` for those of the value.
-pub(crate) fn changed_counters(change: &<Entry as Editable>::Change) -> impl Iterator<Item = Option<&Blob>> {
+/// Returns the members to which a change adds increments.
+pub(crate) fn incremented_members(change: &<Entry as Editable>::Change) -> impl Iterator<Item = &Blob> {
+    let adds = |added: &<Added as Editable>::Change| {
+        let mut parts = added.parts.get().into_iter().flat_map(|parts| parts.events());
+        added.whole.events().any(|event| event.add().is_some()) || parts.any(|event| event.add().is_some())
+    };
     let members =
         change.more.get().into_iter().flat_map(|more| [Some(&more.hash), more.sorted.get()]).flatten();
-    let members =
-        members.flat_map(|fields| fields.iter()).map(|(name, field)| (Some(name), field.added.get()));
-    let all = members.chain([(None, change.extras.get().map(|extras| &extras.added))]);
-    all.filter(|(_, added)| added.is_some_and(|added| !added.is_empty())).map(|(name, _)| name)
+    let members = members.flat_map(|fields| fields.iter());
+    members.filter(move |(_, field)| field.added.get().is_some_and(adds)).map(|(name, _)| name)
 }

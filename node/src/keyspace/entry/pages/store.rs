@@ -3,7 +3,7 @@
 //! The choice for a page depends on all later pages that were appended concurrently. Without the cache, each read of a
 //! few bytes would visit those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rejoin::kernel::{Applying, DotMap, EditContext, Editable, Newtype, Settling};
@@ -15,8 +15,13 @@ use super::{Base, Page};
 /// The pages, by the text to which they apply, and their index.
 pub(crate) type PageMap = DotMap<(Base, u16), LwwRegister<Page>>;
 
-/// For some pages, the append that the next one continues.
-pub(super) type Choices = BTreeMap<u16, Option<u32>>;
+#[derive(Debug, Default)]
+pub(super) struct Choices {
+    /// For some pages, the append that the next one continues. Each page on which one of them depends has an entry too.
+    pub(super) known: BTreeMap<u16, Option<u32>>,
+    /// Those of these pages that other nodes have written since.
+    pub(super) changed: BTreeSet<u16>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
@@ -30,7 +35,7 @@ impl Pages {
     pub(super) fn with_choices<R>(&self, bases: &[Base], read: impl FnOnce(&mut Choices) -> R) -> R {
         let mut kept = self.kept();
         if kept.0 != bases {
-            *kept = (bases.into(), Choices::new());
+            *kept = (bases.into(), Choices::default());
         }
         read(&mut kept.1)
     }
@@ -70,13 +75,8 @@ impl Newtype for Pages {
     }
 
     fn apply_facts(&mut self, change: <PageMap as Editable>::Change, applying: &mut Applying<'_>) {
-        let (_, choices) = self.choices.get_mut().unwrap_or_else(PoisonError::into_inner);
-        // The last entry is for the last page on which any choice depends. Further appends come after it.
-        let end = choices.last_key_value().map(|(index, _)| *index);
-        let changed = change.iter().map(|((_, index), _)| *index).filter(|index| Some(*index) <= end);
-        if let Some(last) = changed.max() {
-            choices.extract_if(..=last, |_, _| true).for_each(drop);
-        }
+        let (_, Choices { known, changed }) = self.choices.get_mut().unwrap_or_else(PoisonError::into_inner);
+        changed.extend(change.iter().map(|((_, index), _)| *index).filter(|index| known.contains_key(index)));
         self.all.apply(change, applying);
     }
 

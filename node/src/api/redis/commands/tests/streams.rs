@@ -96,7 +96,8 @@ fn concurrent_commands_end_as_documented() {
             for mut node in [one, other] {
                 node.db.keys.assert_invariants();
                 if let Ok(Some(stream)) = node.db.keys.stream(b"s") {
-                    assert!(stream.all_groups().map(|(name, _)| name).eq(stream.group_names.iter()));
+                    let live = stream.groups.iter().filter(|(_, group)| !group.creations.is_empty());
+                    assert!(live.map(|(name, _)| name).eq(stream.group_names.iter()));
                 }
                 assert_eq!(node.ask(afterwards), *answer, "{commands:?}, then {afterwards}");
             }
