@@ -165,12 +165,14 @@ impl Keyspace {
         self.changes.add(key);
     }
 
-    /// Begins to remove this many members in parts, and defers the present write until then. Returns false if they
+    /// Begins to remove the remains of a group in parts, and defers the present write until then. Returns false if they
     /// are few, or if it cannot wait.
-    pub(super) fn defer_for_trim(&mut self, key: &[u8], count: usize, rest: Trimmed) -> bool {
-        let defers = count > MAX_REMOVED_MEMBERS && matches!(self.deferral, Deferral::Allowed);
+    pub(super) fn defer_for_remains(&mut self, key: &[u8], name: &[u8]) -> bool {
+        let remains = self.part(key, View::stream).ok().flatten().and_then(|stream| stream.remains_of(name));
+        let is_large = remains.is_some_and(|group| group.parts_len() > MAX_REMOVED_MEMBERS);
+        let defers = is_large && matches!(self.deferral, Deferral::Allowed);
         if defers {
-            self.trims.insert(key.into(), Trim { rest, seen: None });
+            self.trims.insert(key.into(), Trim { rest: Trimmed::Remains(name.into()), seen: None });
             self.deferral = Deferral::Deferred;
         }
         defers

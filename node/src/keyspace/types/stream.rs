@@ -22,7 +22,6 @@ use crate::keyspace::entry::stream::{
 };
 use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
-use crate::keyspace::trim::Trimmed;
 use crate::keyspace::{Keyspace, random};
 
 /// The number of groups that `XGROUP DESTROY` examines, and the number of parts that it removes of their remains.
@@ -97,8 +96,7 @@ impl Keyspace {
 
     /// Creates a group that does not exist, and the stream if there is none.
     pub(crate) fn create_group(&mut self, key: &[u8], writer: NodeId, name: &[u8], start: Mark) {
-        let remains = self.stream(key).ok().flatten().and_then(|stream| stream.remains_of(name));
-        if self.defer_for_trim(key, remains.map_or(0, Group::parts_len), Trimmed::Remains(name.into())) {
+        if self.defer_for_remains(key, name) {
             return;
         }
         self.update_stream(key, |stream| {
