@@ -685,7 +685,7 @@ impl Keyspace {
     /// Updates the index after events of other nodes. Returns the keys to which they have written since
     /// `before`, each with its former deadline in the index; `None` if they are not known.
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
-        self.invalidate_increments_since(shard, before);
+        self.note_increments_since(shard, before);
         self.measure_write();
         // With slices, the replica has noted the keys, so the log need not be decoded.
         let mut noted = self.all[shard].take_merged_keys();

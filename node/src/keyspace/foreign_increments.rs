@@ -89,7 +89,7 @@ impl Keyspace {
     }
 
     /// Adds the members to which other nodes have added since `before` to the answers.
-    pub(super) fn invalidate_increments_since(&mut self, shard: usize, before: &Version) {
+    pub(super) fn note_increments_since(&mut self, shard: usize, before: &Version) {
         let answers = self.foreign_increments.answers.get_mut();
         let Some(delta) = (!answers.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
             return answers.clear();

@@ -33,7 +33,7 @@ pub(crate) enum Trimmed {
     Entries(RangeInclusive<(Id, NodeId)>),
     /// A consumer group, or one of its consumers, with the number of parts that it had.
     Group { name: Blob, consumer: Option<Blob>, len: usize },
-    /// What concurrent reads have left of a destroyed group. No client sees it.
+    /// The pending entries and consumers that concurrent reads have left in a destroyed group. No client sees them.
     Remains(Blob),
 }
 

@@ -386,6 +386,24 @@ mod tests {
     use crate::keyspace::members::NodeId;
     use crate::keyspace::types::stream::Assignment;
 
+    /// Retries a waiting request after each iteration, until it has its answer. Returns the number of iterations.
+    fn finish(db: &mut Db, clients: &mut Clients, session: &mut Session, reply: &mut Reply) -> usize {
+        let mut steps = 0;
+        while let Some(Step::Request(pending)) = session.step.take() {
+            assert!(reply.bytes.is_empty());
+            db.resume();
+            steps += 1;
+            let Pending { request, args, answer } = *pending;
+            Execution { clients, session, reply, args: &borrowed(&args) }.advance(
+                db,
+                request,
+                Wake::Retry,
+                &answer,
+            );
+        }
+        steps
+    }
+
     /// Runs `EXISTS` at the level `quorum`, shard by shard. After each step, other requests take all room
     /// for waits.
     fn count_in_parts(db: &mut Db) -> String {
@@ -460,18 +478,7 @@ mod tests {
                 reply.bytes.clear();
                 Execution { clients, session, reply, args: &args }.begin(&mut db);
             }
-            let mut steps = 0;
-            while let Some(Step::Request(pending)) = session.step.take() {
-                db.resume();
-                steps += 1;
-                let Pending { request, args, answer } = *pending;
-                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
-                    &mut db,
-                    request,
-                    Wake::Retry,
-                    &answer,
-                );
-            }
+            let steps = finish(&mut db, clients, session, reply);
             let reply = String::from_utf8_lossy(&reply.bytes).replace("\r\n", " ");
             assert!(steps == parts && reply.starts_with(answer), "{requests}: {steps} steps, {reply}");
             assert_eq!([db.keys.has(b"k"), !db.keys.has_large_expired_value(b"k")], [is_replaced; 2]);
@@ -510,17 +517,7 @@ mod tests {
             Execution { clients, session, reply, args: &[b"EVAL", script.as_bytes(), b"0"] }.begin(&mut db);
             assert_eq!(db.keys.is_removing(), waits, "{script}");
             assert_eq!(clients.statistics.errors, 0);
-            while let Some(Step::Request(pending)) = session.step.take() {
-                assert!(reply.bytes.is_empty());
-                db.resume();
-                let Pending { request, args, answer } = *pending;
-                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
-                    &mut db,
-                    request,
-                    Wake::Retry,
-                    &answer,
-                );
-            }
+            finish(&mut db, clients, session, reply);
             assert_eq!(reply.bytes, answer.as_bytes(), "{script}");
             assert!(session.undeclared.is_empty() && db.keys.has(b"k") && !db.keys.is_removing());
         }
@@ -546,18 +543,7 @@ mod tests {
             let session = &mut Session { is_authenticated: true, ..Session::default() };
             let args: Vec<&[u8]> = "XGROUP CREATE k g $ MKSTREAM".split(' ').map(str::as_bytes).collect();
             Execution { clients, session, reply, args: &args }.begin(&mut db);
-            let mut steps = 0;
-            while let Some(Step::Request(pending)) = session.step.take() {
-                db.resume();
-                steps += 1;
-                let Pending { request, args, answer } = *pending;
-                Execution { clients, session, reply, args: &borrowed(&args) }.advance(
-                    &mut db,
-                    request,
-                    Wake::Retry,
-                    &answer,
-                );
-            }
+            let steps = finish(&mut db, clients, session, reply);
             assert!(steps > 2 && reply.bytes == b"+OK\r\n", "{steps}: {}", reply.bytes.escape_ascii());
             assert_eq!(db.keys.stream(b"k").unwrap().unwrap().group(b"g").unwrap().parts_len(), 1);
         }

@@ -221,7 +221,7 @@ impl Stream {
         self.groups.get(name).filter(|group| !group.creations.is_empty())
     }
 
-    /// Returns the state that reads have left which were concurrent with the end of a group.
+    /// Returns the state that concurrent reads have left in a destroyed group.
     pub(crate) fn remains_of(&self, name: &[u8]) -> Option<&Group> {
         self.groups.get(name).filter(|group| group.creations.is_empty())
     }
