@@ -100,12 +100,14 @@ pub(crate) struct Keyspace {
     is_sequential: bool,
     /// True while the store has no other node.
     is_alone: bool,
+    /// True while this node must not reset the increments of other writers.
+    is_catching_up: bool,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
     hidden: BTreeMap<Blob, Removal>,
     /// Keys with a new string, and with members of their former value that are being removed.
-    overwritten: BTreeSet<Blob>,
+    overwritten: BTreeMap<Blob, Removal>,
     /// Keys from which some members are being removed.
     trims: BTreeMap<Blob, Trim>,
     /// The one of these keys that has had the last turn.
@@ -189,9 +191,10 @@ impl Keyspace {
             lag: 0,
             is_sequential: false,
             is_alone: false,
+            is_catching_up: false,
             logs: None,
             hidden: BTreeMap::new(),
-            overwritten: BTreeSet::new(),
+            overwritten: BTreeMap::new(),
             trims: BTreeMap::new(),
             last_removed: Blob::EMPTY,
             pace: CleanupPace::default(),
@@ -700,8 +703,8 @@ impl Keyspace {
             self.changes.add_all();
             self.changes.end_absences(|key| self.sharding.of(key) == shard);
             self.reindex(shard);
-            let removed = self.hidden.keys().chain(self.trims.keys()).filter(|key| self.of(key) == shard);
-            let removed: Vec<Blob> = removed.cloned().collect();
+            let removed: Vec<Blob> =
+                self.removed_keys().filter(|key| self.of(key) == shard).cloned().collect();
             removed.iter().for_each(|key| self.spare(key, before));
             if !self.flushes.is_empty() {
                 for key in &self.written_since(shard, before) {

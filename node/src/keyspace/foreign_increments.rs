@@ -106,7 +106,15 @@ impl Keyspace {
         }
     }
 
-    pub(crate) fn invalidate_increments(&mut self) {
+    /// Sets whether this node is catching up. Only then are the answers needed.
+    pub(crate) fn set_catching_up(&mut self, is_catching_up: bool) {
+        self.is_catching_up = is_catching_up;
+        if !is_catching_up {
+            self.invalidate_increments();
+        }
+    }
+
+    pub(super) fn invalidate_increments(&mut self) {
         self.foreign_increments.answers.get_mut().clear();
     }
 }

@@ -13,6 +13,9 @@
 //! written with its last part. Its request has been executed by then, so nothing can refuse it any more. It also
 //! replaces what other nodes have written meanwhile.
 //!
+//! A node that is [catching up](crate::cluster::catch_up) must not reset the increments that arrive meanwhile. It spares
+//! later facts beneath a string too, and leaves a counter whole that has both kinds. It has no successors.
+//!
 //! The changed pages of a string count as members. Its text goes first, so no node reads a string with holes.
 //!
 //! A write that finds a large value that has expired is *deferred*: it changes nothing, the value is removed in
@@ -31,8 +34,8 @@ use super::entry::pages::Base;
 use super::entry::registers::Registers;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
-    Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
-    edit_stream, view,
+    Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, clear_text,
+    delete, edit_stream, view,
 };
 use super::{Keyspace, Position};
 
@@ -62,7 +65,7 @@ const MAX_MEASURED_KEYS: usize = 256;
 /// The maximum number of parts of one key in an iteration, while other nodes add members to it.
 const MAX_PARTS: usize = 16;
 
-/// The removal of a hidden key.
+/// The removal of a hidden key, or of the members beneath a string.
 #[derive(Default)]
 pub(super) struct Removal {
     /// The version before the first write of another node to the key, if there was one.
@@ -116,6 +119,56 @@ impl RemovedPart {
         if !self.stream.is_empty() {
             edit_stream(more, |from| self.stream.iter().for_each(|part| stream::remove(from, part)));
         }
+    }
+}
+
+/// Some counters of a key: its own number, fields of its hash, and scores.
+#[derive(Default)]
+struct Counters {
+    has_number: bool,
+    fields: BTreeSet<Blob>,
+    scores: BTreeSet<Blob>,
+}
+
+impl Counters {
+    fn is_empty(&self) -> bool {
+        !self.has_number && self.fields.is_empty() && self.scores.is_empty()
+    }
+
+    fn reset(self, entry: &mut Handle<'_, Entry>) {
+        if self.has_number {
+            clear_increments(entry);
+        }
+        entry.more.edit(|more| {
+            self.fields.into_iter().for_each(|name| more.hash.entry(name).added.clear());
+            more.sorted.edit(|sorted| {
+                self.scores.into_iter().for_each(|name| sorted.inner().entry(name).added.clear());
+            });
+        });
+    }
+
+    /// Removes a value, except for these counters, the texts to which they add, and its deadline.
+    fn delete_others(&self, entry: &mut Handle<'_, Entry>) {
+        if self.is_empty() {
+            return delete(entry);
+        }
+        if !self.has_number {
+            clear_text(entry);
+            clear_increments(entry);
+            entry.more.edit(|more| {
+                more.large.clear();
+                more.rare.clear();
+            });
+        }
+        entry.more.edit(|more| self.remove_other_members(more));
+    }
+
+    fn remove_other_members(&self, more: &mut Handle<'_, Collections>) {
+        more.set.clear();
+        more.list.clear();
+        more.rare.edit(|rare| rare.stream.clear());
+        more.hash.retain(|name, _| self.fields.contains(name));
+        more.sorted.edit(|sorted| sorted.inner().retain(|name, _| self.scores.contains(name)));
     }
 }
 
@@ -205,13 +258,18 @@ impl Keyspace {
 
     /// Returns true while members of one key are removed.
     pub(crate) fn is_removing_key(&self, key: &[u8]) -> bool {
-        self.hidden.contains_key(key) || self.overwritten.contains(key) || self.is_trimming(key)
+        self.hidden.contains_key(key) || self.overwritten.contains_key(key) || self.is_trimming(key)
+    }
+
+    /// Returns the keys whose members are being removed.
+    pub(super) fn removed_keys(&self) -> impl Iterator<Item = &Blob> {
+        self.hidden.keys().chain(self.overwritten.keys()).chain(self.trims.keys())
     }
 
     /// Estimates the total size of the values that are being removed; `None` during a flush.
     pub(crate) fn removed_size(&self, size: impl Fn(View<'_>) -> usize) -> Option<u64> {
         let (keys, len) =
-            (self.hidden.keys().chain(&self.overwritten), self.hidden.len() + self.overwritten.len());
+            (self.hidden.keys().chain(self.overwritten.keys()), self.hidden.len() + self.overwritten.len());
         let sum: usize = keys.take(MAX_MEASURED_KEYS).filter_map(|key| self.view(key)).map(size).sum();
         self.flushes.is_empty().then(|| sum as u64 * len as u64 / len.clamp(1, MAX_MEASURED_KEYS) as u64)
     }
@@ -231,7 +289,7 @@ impl Keyspace {
                 || self.hidden.values().any(Removal::delays_reads);
         };
         self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
-            || self.overwritten.contains(key)
+            || self.overwritten.contains_key(key)
             || self.is_trimming(key)
             || is_write && self.is_flushed(key) && self.is_large(key)
     }
@@ -252,6 +310,9 @@ impl Keyspace {
     pub(super) fn spare(&mut self, key: &[u8], before: &Version) {
         if let Some(trim) = self.trims.get_mut(key) {
             trim.seen.get_or_insert_with(|| before.clone());
+        }
+        if let Some(removal) = self.overwritten.get_mut(key).filter(|_| self.is_catching_up) {
+            removal.seen.get_or_insert_with(|| before.clone());
         }
         if let Some(removal) = self.hidden.get_mut(key) {
             removal.seen.get_or_insert_with(|| before.clone());
@@ -284,38 +345,34 @@ impl Keyspace {
 
     /// Removes the facts of a key that a version covers.
     fn remove_seen(&mut self, key: &[u8], seen: &Version) {
-        self.reset_mixed(key, seen, 0..usize::MAX);
-        let removed = self.write_within(key, seen, delete);
+        let kept = self.reset_mixed(key, seen, 0..usize::MAX);
+        let removed = self.write_within(key, seen, |entry| kept.delete_others(entry));
         debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
     }
 
     /// Resets the [mixed](Self::is_mixed) counters among some members of a key, since none can be reset in part. Their
     /// later increments were added to the old value, so they come before the removal.
-    fn reset_mixed(&mut self, key: &[u8], seen: &Version, members: Range<usize>) {
+    ///
+    /// A node that is catching up must not reset those increments. It returns the counters, which stay whole.
+    fn reset_mixed(&mut self, key: &[u8], seen: &Version, members: Range<usize>) -> Counters {
         let (shard, now) = (self.of(key), self.now);
-        let counted = |fields: Option<&DotMap<Blob, Field>>| -> Vec<Blob> {
+        let counted = |fields: Option<&DotMap<Blob, Field>>| {
             let all = fields.into_iter().flat_map(|all| all.iter().skip(members.start).take(members.len()));
             let mixed =
                 all.filter(|(_, field)| field.added.get().is_some_and(|it| self.is_mixed(key, it, seen)));
             mixed.map(|(name, _)| name.clone()).collect()
         };
         let view = self.view(key);
-        let has_number = view.and_then(View::added).is_some_and(|added| self.is_mixed(key, added, seen));
-        let (fields, scores) = (counted(view.and_then(View::hash)), counted(view.and_then(View::sorted)));
-        if has_number || !fields.is_empty() || !scores.is_empty() {
-            self.writer_of(shard).edit_at(now, |keys| {
-                let entry = &mut keys.entry(key.into());
-                if has_number {
-                    clear_increments(entry);
-                }
-                entry.more.edit(|more| {
-                    fields.into_iter().for_each(|name| more.hash.entry(name).added.clear());
-                    more.sorted.edit(|sorted| {
-                        scores.into_iter().for_each(|name| sorted.inner().entry(name).added.clear());
-                    });
-                });
-            });
+        let mixed = Counters {
+            has_number: view.and_then(View::added).is_some_and(|added| self.is_mixed(key, added, seen)),
+            fields: counted(view.and_then(View::hash)),
+            scores: counted(view.and_then(View::sorted)),
+        };
+        if self.is_catching_up || mixed.is_empty() {
+            return mixed;
         }
+        self.writer_of(shard).edit_at(now, |keys| mixed.reset(&mut keys.entry(key.into())));
+        Counters::default()
     }
 
     /// Returns true if a counter in a key has increments both within a version and beyond it.
@@ -327,8 +384,8 @@ impl Keyspace {
     /// Returns the versions at which the removals in a shard have begun. They must tell earlier increments from later
     /// ones, so those cannot be combined yet.
     pub(crate) fn removed_versions(&self, shard: usize) -> impl Iterator<Item = &Version> {
-        let hidden = self.hidden.iter().map(|(key, removal)| (key, &removal.seen));
-        let all = hidden.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
+        let whole = self.hidden.iter().chain(&self.overwritten).map(|(key, removal)| (key, &removal.seen));
+        let all = whole.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
         let own = all.filter(move |(key, _)| self.of(key) == shard);
         let flushed = self.flushes.values().map(move |flush| &flush.before[shard]);
         own.filter_map(|(_, seen)| seen.as_ref()).chain(flushed)
@@ -380,7 +437,7 @@ impl Keyspace {
             is_large
         });
         if has_members {
-            self.overwritten.insert(key.into());
+            self.overwritten.insert(key.into(), Removal::default());
             self.unfinished.get_or_insert_default().push(key.into());
         }
     }
@@ -389,7 +446,7 @@ impl Keyspace {
     /// later commands must not find them.
     pub(crate) fn finish_own_overwriting(&mut self, key: Option<&[u8]>) {
         let own = match key {
-            Some(key) => Vec::from_iter(self.overwritten.get(key).cloned()),
+            Some(key) => Vec::from_iter(self.overwritten.contains_key(key).then(|| key.into())),
             None => self.unfinished.clone().unwrap_or_default(),
         };
         own.iter().for_each(|key| self.finish_overwriting(key));
@@ -401,26 +458,23 @@ impl Keyspace {
     }
 
     /// Removes all members beneath the string of a key. The request of that string has no answer yet, so it also
-    /// replaces those that other nodes have added meanwhile.
+    /// replaces those that other nodes have added meanwhile, unless this one is catching up.
     fn finish_overwriting(&mut self, key: &[u8]) {
-        if !self.overwritten.remove(key) {
+        if !self.overwritten.contains_key(key) {
             return;
         }
         self.finish_merging(key);
-        if self.has_string(key) {
-            let (shard, now) = (self.of(key), self.now);
-            let pages = self.view(key).into_iter().flat_map(View::former_pages).collect();
-            self.writer_of(shard).edit_at(now, |keys| {
-                keys.entry(key.into()).more.edit(|more| {
+        let Some((key, Removal { seen, .. })) = self.overwritten.remove_entry(key) else { return };
+        if self.has_string(&key) {
+            let kept = seen.as_ref().map_or_default(|seen| self.reset_mixed(&key, seen, 0..usize::MAX));
+            let pages = self.view(&key).into_iter().flat_map(View::former_pages).collect();
+            self.edit_seen(&key, seen.as_ref(), |entry| {
+                entry.more.edit(|more| {
                     RemovedPart { pages, ..RemovedPart::default() }.remove_from(more);
-                    more.set.clear();
-                    more.hash.clear();
-                    more.list.clear();
-                    more.sorted.clear();
-                    more.rare.edit(|rare| rare.stream.clear());
+                    kept.remove_other_members(more);
                 });
             });
-            self.signal_ready(key);
+            self.signal_ready(&key);
         }
     }
 
@@ -458,9 +512,11 @@ impl Keyspace {
         is_deferred
     }
 
-    /// Runs a write that replaces a key: at once, or after a large value is removed in parts.
+    /// Runs a write that replaces a key: at once, or after a large value is removed in parts. It would also replace
+    /// the increments that arrive meanwhile, so a node that is catching up cannot wait.
     pub(super) fn store(&mut self, key: &[u8], write: impl FnOnce(&mut Self, &[u8]) + Send + 'static) {
-        let is_large = matches!(self.deferral, Deferral::Allowed) && self.is_large(key) && self.has(key);
+        let may_wait = matches!(self.deferral, Deferral::Allowed) && !self.is_catching_up;
+        let is_large = may_wait && self.is_large(key) && self.has(key);
         let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else { return write(self, key) };
         unfinished.push(key.into());
         self.hidden.insert(key.into(), Removal { successor: Some(Box::new(write)), ..Removal::default() });
@@ -508,10 +564,13 @@ impl Keyspace {
         if is_trimming || self.is_merging() {
             return !self.is_removing_key(key);
         }
-        if self.overwritten.contains(key) {
-            let has_rest = |view: View<'_>| view.len() > 0 || view.former_pages().next().is_some();
-            if self.has_string(key) && self.view(key).is_some_and(|view| has_rest(view) && view.is_large()) {
-                self.remove_part(key, 0, None);
+        if let Some(Removal { seen, spared, .. }) = self.overwritten.get(key) {
+            let (seen, spared) = (seen.clone(), *spared);
+            let has_rest = |view: View<'_>| view.len() > spared || view.former_pages().next().is_some();
+            let is_large = self.removal_cost(key, spared) > MAX_REMOVED_MEMBERS;
+            if is_large && self.has_string(key) && self.view(key).is_some_and(has_rest) {
+                let spared = self.remove_part_after(key, spared, seen.as_ref());
+                self.overwritten.entry(key.clone()).and_modify(|removal| removal.spared = spared);
                 return false;
             }
             self.finish_overwriting(key);
@@ -532,17 +591,11 @@ impl Keyspace {
             if self.has_paged_string(key) {
                 self.edit_seen(key, seen.as_ref(), |entry| entry.text.clear());
             }
-            let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
-            let next = self.stream_parts_of(key).nth(spared + part_len);
-            self.remove_part(key, spared, seen.as_ref());
+            let part_len = self.part_len(key, spared);
+            spared = self.remove_part_after(key, spared, seen.as_ref());
             if seen.is_none() {
                 break;
             }
-            // A stream with many groups has no exact length.
-            let passed = next.and_then(|next| self.stream_parts_of(key).position(|part| part == next));
-            spared = passed.unwrap_or_else(|| {
-                spared + part_len.saturating_sub(len.saturating_sub(self.members_of(key)))
-            });
             left = self.members_of(key).saturating_sub(spared);
             if left + part_len / 2 <= last_left {
                 break;
@@ -575,7 +628,7 @@ impl Keyspace {
     fn next_removal(&self, from: Bound<&Blob>) -> Option<Blob> {
         let hidden = self.hidden.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
         let trimmed = self.trims.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
-        let overwritten = self.overwritten.range::<Blob, _>((from, Unbounded)).next();
+        let overwritten = self.overwritten.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
         [hidden, trimmed, overwritten].into_iter().flatten().min().cloned()
     }
 
@@ -629,10 +682,24 @@ impl Keyspace {
         self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts)
     }
 
+    /// Removes the part of a key after the members that were spared. Returns their new number.
+    fn remove_part_after(&mut self, key: &Blob, spared: usize, seen: Option<&Version>) -> usize {
+        if seen.is_none() {
+            self.remove_part(key, spared, None);
+            return spared;
+        }
+        let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
+        let next = self.stream_parts_of(key).nth(spared + part_len);
+        self.remove_part(key, spared, seen);
+        // A stream with many groups has no exact length.
+        let passed = next.and_then(|next| self.stream_parts_of(key).position(|part| part == next));
+        passed.unwrap_or_else(|| spared + part_len.saturating_sub(len.saturating_sub(self.members_of(key))))
+    }
+
     /// Removes the next members of a key from an index on. With `seen`, later facts stay.
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
         let (at, len) = (self.of(key), self.part_len(key, first));
-        seen.into_iter().for_each(|seen| self.reset_mixed(key, seen, first..first + len));
+        seen.into_iter().for_each(|seen| _ = self.reset_mixed(key, seen, first..first + len));
         let shard = &self.all[at];
         let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
             return;
@@ -647,7 +714,7 @@ impl Keyspace {
                 .collect()
         };
         // Other nodes may have changed a new string already.
-        let pages = if self.overwritten.contains(key) {
+        let pages = if self.overwritten.contains_key(key) {
             self.view(key).into_iter().flat_map(View::former_pages).take(len).collect()
         } else {
             let all = more.large.get().into_iter().flat_map(|large| large.pages.inner().iter().skip(first));

@@ -441,8 +441,7 @@ impl Keyspace {
         while self.is_merging() || !self.unindexed.is_empty() {
             self.work(uptime, false);
         }
-        let removed = self.hidden.keys().chain(&self.overwritten).chain(self.trims.keys());
-        let removed: Vec<Blob> = removed.cloned().collect();
+        let removed: Vec<Blob> = self.removed_keys().cloned().collect();
         removed.iter().for_each(|key| self.make_readable(key));
     }
 

@@ -46,7 +46,7 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
 
 /// Removes the text. If it has parts, the clock passes its time, so that the next text here gets another [name](name_of).
 #[inline]
-fn clear_text(entry: &mut Handle<'_, Entry>) {
+pub(crate) fn clear_text(entry: &mut Handle<'_, Entry>) {
     if let Some(&(time, _)) = entry.text.get().filter(|_| view(entry).has_pages()).and_then(winner) {
         entry.text.edit(|text| _ = text.stamp_above(Stamp::new(time, text.replica())));
     }

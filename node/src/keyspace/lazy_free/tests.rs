@@ -125,6 +125,66 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
 }
 
 #[test]
+fn a_node_that_catches_up_resets_no_increment_that_arrives_during_a_removal() {
+    type Write = fn(&mut Keyspace, &[u8], i64);
+    let increments: [Write; 2] = [
+        |keys, name, by| _ = keys.increment_field(KEY, name, by).unwrap(),
+        |keys, name, by| _ = keys.increment_score(KEY, name, by as f64 / 2.0, Condition::default()).unwrap(),
+    ];
+    let removals: [fn(&mut Keyspace); 3] = [
+        |keys| assert!(keys.delete_lazily(KEY)),
+        |keys| assert!(keys.hide_all(Database::default())),
+        |keys| keys.set_string(KEY, StringValue::new(&b"x"[..], NEVER)),
+    ];
+    let names = || (0..3 * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes);
+    for increment in increments {
+        let mut full = keyspace();
+        names().for_each(|name| increment(&mut full, &name, 1));
+        for (row, remove) in removals.into_iter().enumerate() {
+            let [mut here, mut there] = [keyspace(), keyspace()];
+            [&mut here, &mut there].into_iter().for_each(|keys| merge(keys, &full));
+            here.set_catching_up(true);
+            here.allow_parts();
+            remove(&mut here);
+            // More counters stay than a part has. The last one is new.
+            let later = names().take(MAX_REMOVED_MEMBERS + 1).chain(names().next_back()).chain([[0xff; _]]);
+            let (before, later) = (there.watch(0), later.collect::<Vec<_>>());
+            later.iter().for_each(|name| increment(&mut there, name, 100));
+            let increments = there.token(KEY);
+            merge(&mut here, &there);
+            while here.is_removing() {
+                let len = here.members_of(KEY);
+                here.remove_some(&KEY.into());
+                assert!(len - here.members_of(KEY) <= MAX_REMOVED_MEMBERS, "row {row}");
+                here.flush_some();
+            }
+            assert_eq!(here.members_of(KEY), later.len(), "row {row}");
+            let mut kept = here.token(KEY);
+            kept.union(&before);
+            assert!(kept.covers(&increments), "row {row}");
+            merge(&mut there, &here);
+            assert_eq!(there.token(KEY), here.token(KEY), "row {row}");
+            here.assert_invariants();
+        }
+    }
+}
+
+#[test]
+fn a_node_that_catches_up_flushes_no_number_that_another_one_increments_meanwhile() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
+    here.set_string(KEY, StringValue::new(&b"20"[..], NEVER));
+    here.increment(KEY, 3).unwrap();
+    merge(&mut there, &here);
+    here.set_catching_up(true);
+    assert!(here.hide_all(Database::default()));
+    there.increment(KEY, 100).unwrap();
+    merge(&mut here, &there);
+    while !here.flush_some() {}
+    assert!(here.len() == 1 && *here.text(KEY).unwrap().unwrap() == *b"123");
+}
+
+#[test]
 fn a_flush_and_a_purge_remove_a_large_key_in_parts() {
     for is_flush in [true, false] {
         let (mut keys, names) =
