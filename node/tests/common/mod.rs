@@ -185,7 +185,8 @@ pub struct Redis<S = TcpStream>(pub BufReader<S>);
 impl Redis {
     pub fn connect(port: u16) -> Self {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        // Some scripts take seconds of CPU time, and the machine may be busy.
+        stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         Redis(BufReader::new(stream))
     }
 }

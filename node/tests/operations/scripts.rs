@@ -136,6 +136,16 @@ fn eval(client: &mut Redis, script: &str, rest: &str) -> String {
     client.answer()
 }
 
+/// Returns the answer to a request, and the seconds of CPU time that the node has spent on it; 0 except on Linux.
+fn with_cpu_time(client: &mut Redis, request: impl FnOnce(&mut Redis) -> String) -> (String, f64) {
+    let seconds = |client: &mut Redis| -> f64 {
+        let info = client.ask("INFO cpu");
+        info.lines().find_map(|line| line.strip_prefix("used_cpu_user:")).unwrap().parse().unwrap()
+    };
+    let (before, answer) = (seconds(client), request(client));
+    (answer, seconds(client) - before)
+}
+
 fn check(client: &mut Redis, table: &str) {
     for (script, part) in table.trim().lines().map(|line| line.split_once(" => ").unwrap()) {
         let answer = eval(client, script, "0");
@@ -180,9 +190,9 @@ fn an_endless_script_is_stopped() {
     let data = Data::new("endless-scripts");
     let (_node, mut client, _) = start(&data, "--script-timeout 150", &[]);
     for script in ENDLESS.trim().lines() {
-        let (begun, answer) = (Instant::now(), eval(&mut client, script, "0"));
+        let (answer, seconds) = with_cpu_time(&mut client, |client| eval(client, script, "0"));
         assert!(answer.contains("--script-timeout"), "{script}: {answer:.300}");
-        assert!(begun.elapsed() < Duration::from_secs(10), "{script}: {:?}", begun.elapsed());
+        assert!(seconds < 10.0, "{script}: {seconds} s");
     }
     let members: Vec<String> = (0..20_000).map(|n| n.to_string()).collect();
     client.ask(&format!("SADD s {}", members.join(" ")));
@@ -192,16 +202,18 @@ fn an_endless_script_is_stopped() {
     {
         let script =
             format!("local k = {{}} for i = 1, 7000 do k[i] = '{key}' end redis.call({command}, unpack(k))");
-        let (begun, answer) = (Instant::now(), eval(&mut client, &script, "0"));
-        assert!(answer.contains("--script-timeout") && begun.elapsed() < Duration::from_secs(3), "{answer}");
+        let (answer, seconds) = with_cpu_time(&mut client, |client| eval(client, &script, "0"));
+        assert!(answer.contains("--script-timeout") && seconds < 3.0, "{answer} after {seconds} s");
     }
     assert_eq!(client.ask("EXISTS to"), ":0");
     // The scripts of a transaction share the timeout.
-    client.ask("MULTI");
-    (0..100).for_each(|_| assert_eq!(eval(&mut client, "while true do end", "0"), "+QUEUED"));
-    let begun = Instant::now();
-    assert_eq!(client.ask("EXEC").matches("--script-timeout").count(), 100);
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    let (answer, seconds) = with_cpu_time(&mut client, |client| {
+        client.ask("MULTI");
+        (0..100).for_each(|_| assert_eq!(eval(client, "while true do end", "0"), "+QUEUED"));
+        client.ask("EXEC")
+    });
+    assert_eq!(answer.matches("--script-timeout").count(), 100);
+    assert!(seconds < 5.0, "{seconds} s");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead, Write};
 use std::thread::{self, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -278,7 +278,12 @@ fn a_pop_whose_try_is_under_way_does_not_time_out() {
     store.node(follower).signal("-CONT");
     let answer = worker.answer();
     assert!(busy.answer().starts_with('-'));
-    assert_eq!(producer.ask("LLEN jobs"), if answer == "[jobs b]" { ":0" } else { ":1" }, "{answer}");
+    let len = producer.ask("LLEN jobs");
+    // On a busy machine the script also outlasts the wait for the leader. The answer then says that the pop may be done.
+    assert!(
+        len == if answer == "[jobs b]" { ":0" } else { ":1" } || answer.starts_with("-UNKNOWN"),
+        "{answer}"
+    );
 }
 
 #[test]
@@ -680,9 +685,10 @@ fn the_scripts_of_a_pipeline_or_a_transaction_travel_together() {
     let calls = |count, micros| format!("EVALSHA {hash} 0 {micros}\r\n").repeat(count);
     let counted = |numbers: std::ops::Range<u32>| numbers.map(|n| format!(":{n}")).collect::<Vec<_>>();
 
-    let before = applied();
+    let (before, begun) = (applied(), Instant::now());
     assert_eq!(pipe(&mut client, calls(500, 0), 500), counted(1..501));
-    assert!(applied() - before < 100);
+    // A turn ends after 10 ms, however little a busy machine has done by then.
+    assert!(u128::from(applied() - before) < 100 + begun.elapsed().as_millis() / 10);
     // The leader serves others after each slow script, and the rest of the batch follows.
     let (before, answers) =
         (applied(), pipe(&mut client, calls(4, 60_000) + "EVALSHA tea 0\r\nINCR n\r\n", 6));

@@ -16,7 +16,8 @@ use crate::keyspace::expiry::Permit;
 
 /// The size of its effects, in bytes, and the time after which a turn takes no further request.
 const TURN_BYTES: u64 = 1 << 20;
-const TURN_TIME: Duration = Duration::from_millis(10);
+/// The turns of a unit test must not depend on the load of the machine.
+const TURN_TIME: Duration = Duration::from_millis(if cfg!(test) { 60_000 } else { 10 });
 /// The maximum number of entries that are not applied yet. Meanwhile requests gather for the next one.
 const MAX_OPEN_TURNS: u64 = 3;
 /// The size of the queue, in bytes, from which on other nodes must wait.

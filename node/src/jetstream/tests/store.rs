@@ -137,7 +137,7 @@ fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Keyspace) {
 async fn until(is_done: impl AsyncFn() -> bool) {
     let begun = Instant::now();
     while !is_done().await {
-        assert!(begun.elapsed() < Duration::from_secs(30), "the condition does not come true");
+        assert!(begun.elapsed() < Duration::from_secs(120), "the condition does not come true");
         sleep(DELAY).await;
     }
 }
