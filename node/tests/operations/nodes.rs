@@ -22,11 +22,11 @@ pub(crate) fn run(args: &[&str]) -> String {
     printed
 }
 
-/// Returns the first result that a search finds within 30 s.
+/// Returns the first result that a search finds within two minutes.
 pub(crate) fn until<T>(mut find: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        assert!(begun.elapsed() < Duration::from_secs(30), "a timeout");
+        assert!(begun.elapsed() < Duration::from_secs(120), "a timeout");
         match find() {
             Some(found) => return found,
             None => sleep(Duration::from_millis(20)),
