@@ -133,7 +133,6 @@ impl Cluster {
     /// Ends the waits that are over.
     pub(super) fn update_catch_up(&mut self, keys: &mut Keyspace, streams: Option<&dyn Streams>) {
         self.update_behind(keys);
-        keys.set_catching_up(self.own_writers(keys).is_some());
         if self.catch_up.is_starting {
             let (rounds, mut shards) = (&self.expiry.rounds, keys.sharding().all());
             let with_majority = shards.all(|at| {

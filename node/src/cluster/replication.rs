@@ -691,6 +691,7 @@ impl Cluster {
         };
         self.peers = self.links.all.values().map(peer).collect();
         self.read_list(keys);
+        keys.set_catching_up(self.own_writers(keys).is_some());
         self.register(keys);
         self.pass_breakers(Duration::ZERO);
         self.track_retirements(keys);

@@ -106,12 +106,14 @@ impl Keyspace {
         }
     }
 
-    /// Sets whether this node is catching up. Only then are the answers needed.
+    /// Sets whether this node is catching up. One that was alone begins that when its first peer connects.
     pub(crate) fn set_catching_up(&mut self, is_catching_up: bool) {
-        self.is_catching_up = is_catching_up;
         if !is_catching_up {
             self.invalidate_increments();
+        } else if !self.is_catching_up {
+            self.write_successors();
         }
+        self.is_catching_up = is_catching_up;
     }
 
     pub(super) fn invalidate_increments(&mut self) {

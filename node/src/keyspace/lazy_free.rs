@@ -343,6 +343,13 @@ impl Keyspace {
         }
     }
 
+    /// Completes the removals that have a successor.
+    pub(super) fn write_successors(&mut self) {
+        let replaced = self.hidden.iter().filter(|(_, removal)| removal.successor.is_some());
+        let replaced: Vec<Blob> = replaced.map(|(key, _)| key.clone()).collect();
+        replaced.iter().for_each(|key| self.reveal(key));
+    }
+
     /// Removes the facts of a key that a version covers.
     fn remove_seen(&mut self, key: &[u8], seen: &Version) {
         let kept = self.reset_mixed(key, seen, 0..usize::MAX);

@@ -185,6 +185,20 @@ fn a_node_that_catches_up_flushes_no_number_that_another_one_increments_meanwhil
 }
 
 #[test]
+fn no_stored_result_waits_while_a_node_catches_up() {
+    let mut keys = keyspace();
+    for waits in [true, false] {
+        (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        keys.allow_parts();
+        keys.allow_deferral();
+        keys.store_set(KEY, vec![b"new"[..].into()], "sunionstore");
+        assert!(!keys.end_deferral(0) && keys.is_removing() == waits);
+        keys.set_catching_up(true);
+        assert!(!keys.is_removing() && keys.members_of(KEY) == 1);
+    }
+}
+
+#[test]
 fn a_flush_and_a_purge_remove_a_large_key_in_parts() {
     for is_flush in [true, false] {
         let (mut keys, names) =
