@@ -362,8 +362,9 @@ fn a_blocked_move_replaces_no_list_that_was_prolonged_meanwhile() {
     while !store.ask(0, "INFO clients").contains("blocked_clients:1") {}
     store.node(0).signal("-STOP");
     // The large value keeps the two other writes from arriving together.
-    let between = "EVAL return(redis.call('set','large',string.rep('x',4e6))) 0";
-    assert_eq!(store.ask(1, &format!("RPUSH jobs new; {between}; PERSIST running")), "1");
+    let mut producer = common::Redis::connect(store.redis[1]);
+    let writes = ["RPUSH jobs new", &format!("SET large {}", "x".repeat(4_000_000)), "PERSIST running"];
+    assert_eq!(writes.map(|write| producer.ask(write)), [":1", "+OK", ":1"]);
     sleep_until(deadline);
     store.node(0).signal("-CONT");
     assert_eq!([worker.answer(), worker.ask("LRANGE running 0 -1")], ["new", "[old new]"]);
