@@ -314,6 +314,7 @@ impl Keyspace {
     /// Ends the background work of an iteration.
     pub(crate) fn reset_pace(&mut self) {
         self.pace = CleanupPace::default();
+        self.allow_search_step();
     }
 
     pub(crate) fn changes(&self) -> &Changes {

@@ -78,7 +78,7 @@ impl Db {
     fn may_evict(&self, key: &[u8]) -> bool {
         self.keys.is_merged(key)
             && !self.keys.is_removing_key(key)
-            && !self.cluster.would_reset(&self.keys, key, &Effect::Overwrite)
+            && self.keys.search_in_steps(|| self.would_reset(key, &Effect::Overwrite)) == Some(false)
     }
 
     /// Returns true if writers have long been waiting for a peer. The writes of other nodes, and the evictions for
@@ -161,7 +161,10 @@ impl Db {
                 .map(|(key, entry)| (key.clone(), entry.view().removal_weight(), size(key, entry.view())))
                 .collect();
             if victims.is_empty() {
-                let is_busy = self.keys.is_merging() || self.keys.is_removing() || is_receiving;
+                let is_busy = self.keys.is_merging()
+                    || self.keys.is_removing()
+                    || self.keys.is_search_paused()
+                    || is_receiving;
                 self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }

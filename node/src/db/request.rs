@@ -171,7 +171,11 @@ impl Db {
                 return Err(Error::Stopping);
             }
             self.cluster.offers(request.level)?;
-            if self.must_hold(request, operation)? {
+            // A search that takes longer goes on once the keys are merged.
+            let would_reset = self.keys.search_in_steps(|| operation.would_reset(self)) == Some(true);
+            // The node ends the wait after its start by itself.
+            let must_hold = if would_reset { self.may_hold(request)? } else { self.cluster.is_starting() };
+            if must_hold {
                 return self.hold(ticket, request);
             }
             if request.needs_quorum() && !request.is_admitted {
@@ -198,13 +202,15 @@ impl Db {
                 return Ok(Progress::Waiting);
             }
             // The hold may have timed out, and the read quorum may have brought further increments.
-            if operation.would_reset(self) {
+            let Some(would_reset) = self.keys.search_in_steps(|| operation.would_reset(self)) else {
+                self.waits.check_room(ticket)?;
                 request.pin = self.pin(&request.shards);
-                return if self.must_hold(request, operation)? {
-                    self.hold(ticket, request)
-                } else {
-                    Err(Error::Behind)
-                };
+                self.waits.unready.push(ticket);
+                return Ok(Progress::Waiting);
+            };
+            if would_reset {
+                request.pin = self.pin(&request.shards);
+                return if self.may_hold(request)? { self.hold(ticket, request) } else { Err(Error::Behind) };
             }
             if operation.must_yield() {
                 // Its keys must still be free when its turn comes.
@@ -351,11 +357,8 @@ impl Db {
         Ok(true)
     }
 
-    fn must_hold(&self, request: &mut Request, operation: &impl Operation) -> Result<bool, Error> {
-        if !operation.would_reset(self) {
-            // The node ends this wait by itself.
-            return Ok(self.cluster.is_starting());
-        }
+    /// Returns false once the hold of a write that would reset its keys has timed out.
+    fn may_hold(&self, request: &mut Request) -> Result<bool, Error> {
         // The write would be refused after the hold as well, and a retired node never catches up.
         self.may_write()?;
         let now = self.cluster.uptime();

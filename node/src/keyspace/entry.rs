@@ -54,8 +54,8 @@ pub(crate) use self::sorted::Sorted;
 use self::stream::Stream;
 pub(crate) use self::value::Value;
 pub(crate) use self::write::{
-    add, clear, clear_increments, clear_text, copy, delete, edit_stream, incremented_members, patch,
-    raise_registers, rewrite, rewrite_text, set, set_text,
+    add, clear, clear_increments, clear_text, copy, delete, edit_stream, has_new_increments,
+    incremented_members, patch, raise_registers, rewrite, rewrite_text, set, set_text,
 };
 pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;

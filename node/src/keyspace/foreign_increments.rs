@@ -1,40 +1,150 @@
 //! Finds the increments of other writers, which a node must not reset until it has [caught up](crate::cluster::catch_up).
 //!
-//! The catch-up lasts as long as a member is away, and each pop or script checks its whole key. [`ForeignIncrements`]
-//! therefore caches the answers for large keys. Local writes add no such increments, and after
-//! those of other nodes only their members are searched.
+//! The catch-up lasts as long as a member is away, and each pop or script checks its whole key. So a large key, or a
+//! database, is searched only once. Local writes add no such increments, and those of other nodes name their places.
+//!
+//! ```text
+//! members   a  b  c  d  e  f  g  h
+//!              ^        |-> not visited yet
+//!              a suspect: another node has incremented it since
+//! ```
+//!
+//! Millions of members would be a pause, so a caller that can wait [searches in steps](Keyspace::search_in_steps).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Version;
 use rejoin::kernel::Newtype;
 
-use super::Keyspace;
 use super::database::Database;
-use super::entry::{Added, Blob, incremented_members};
+use super::entry::{Added, Blob, Field, View, has_new_increments, incremented_members};
+use super::{Keyspace, Position, after};
 
-/// The number of members from which on an answer is cached, and the maximum number of answers.
+/// The number of members from which on the search of a key is kept, and the maximum number of the short ones that are.
 const MIN_CACHED_MEMBERS: usize = 128;
 const MAX_CACHED_KEYS: usize = 10_000;
-/// The maximum number of members in an answer.
-const MAX_FOUND_MEMBERS: usize = 64;
+/// The maximum number of suspects. With more, the search begins again.
+const MAX_SUSPECTS: usize = 64;
+/// The cost of the searches in an iteration, in members: a few milliseconds of work.
+const STEP_COST: usize = if cfg!(test) { 1_000 } else { 100_000 };
+/// The additional cost of a counter, of a key, and of unpacking one.
+const COUNTER_COST: usize = 8;
+const KEY_COST: usize = 4;
+const PACKED_COST: usize = 128;
+/// The number of members from which on the search of a key may be interrupted.
+const MIN_INTERRUPTED_MEMBERS: usize = STEP_COST / COUNTER_COST;
 
 #[derive(Default)]
 pub(super) struct ForeignIncrements {
-    answers: RefCell<BTreeMap<Blob, Answer>>,
-    /// The key that has held the last flush of a database.
-    found: RefCell<BTreeMap<Database, Blob>>,
+    in_keys: RefCell<BTreeMap<Blob, Search>>,
+    in_databases: RefCell<BTreeMap<Database, Search>>,
+    /// The cost of the searches in this iteration.
+    spent: Cell<usize>,
+    mode: Cell<Mode>,
 }
 
-/// Members of a key that had increments, possibly of other writers. Each use checks them again.
-struct Answer {
-    members: BTreeSet<Blob>,
-    /// True if no other member has any of those.
-    is_complete: bool,
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Mode {
+    #[default]
+    ToTheEnd,
+    InSteps,
+    Interrupted,
+}
+
+/// A search among the fields and scores of a key, or among the keys of a database in all shards.
+#[derive(Default)]
+struct Search {
+    /// The map in which it continues, and the last name there without such increments.
+    next: Position,
+    suspects: BTreeSet<Blob>,
+    /// True if it takes several steps. It would never end if shorter ones could displace it.
+    is_long: bool,
+}
+
+/// Whether there are such increments; `None` if the search was interrupted.
+type Finding = Option<bool>;
+
+impl Search {
+    fn check_suspects(&mut self, check: impl Fn(&Blob) -> Finding) -> Finding {
+        while let Some(name) = self.suspects.first() {
+            if check(name)? {
+                return Some(true);
+            }
+            self.suspects.pop_first();
+        }
+        Some(false)
+    }
+
+    /// Checks the remaining entries of some maps. It stops before one with increments, so the next call finds that at once.
+    fn resume<'a, T: 'a, I: Iterator<Item = (&'a Blob, &'a T)>>(
+        &mut self,
+        maps: usize,
+        entries_after: impl Fn(usize, Option<&Blob>) -> I,
+        check: impl Fn(&Blob, &T) -> Finding,
+    ) -> Finding {
+        while self.next.0 < maps {
+            let mut last: Option<&Blob> = None;
+            for (name, value) in entries_after(self.next.0, self.next.1.as_ref()) {
+                let finding = check(name, value);
+                if finding != Some(false) {
+                    self.next.1 = last.cloned().or(self.next.1.take());
+                    return finding;
+                }
+                last = Some(name);
+            }
+            self.next = (self.next.0 + 1, None);
+        }
+        Some(false)
+    }
+
+    fn suspect(&mut self, name: &Blob) {
+        if self.suspects.len() < MAX_SUSPECTS {
+            self.suspects.insert(name.clone());
+        } else if !self.suspects.contains(name) {
+            self.next = (0, None);
+        }
+    }
+}
+
+impl ForeignIncrements {
+    /// Returns `None` if the caller can wait. Its search is interrupted then.
+    fn interrupt(&self) -> Option<()> {
+        if self.mode.get() == Mode::ToTheEnd {
+            return Some(());
+        }
+        self.mode.set(Mode::Interrupted);
+        None
+    }
+
+    /// Does the same once this iteration has done its step, and otherwise adds to that.
+    fn spend(&self, cost: usize) -> Option<()> {
+        if self.spent.get() >= STEP_COST {
+            return self.interrupt();
+        }
+        self.spent.update(|spent| spent + cost);
+        Some(())
+    }
 }
 
 impl Keyspace {
+    /// Runs a function that looks for such increments. Returns `None` if that takes further iterations.
+    pub(crate) fn search_in_steps(&self, search: impl FnOnce() -> bool) -> Option<bool> {
+        let mode = &self.foreign_increments.mode;
+        mode.set(Mode::InSteps);
+        let has_found = search();
+        (mode.take() != Mode::Interrupted).then_some(has_found)
+    }
+
+    /// Returns true if no search can take a further step in this iteration.
+    pub(crate) fn is_search_paused(&self) -> bool {
+        self.foreign_increments.spent.get() >= STEP_COST
+    }
+
+    pub(super) fn allow_search_step(&mut self) {
+        self.foreign_increments.spent.set(0);
+    }
+
     /// Returns true if a key, or one of its members, has increments of other writers than `own`.
     pub(crate) fn has_foreign_increments(
         &self,
@@ -43,42 +153,76 @@ impl Keyspace {
         own: &BTreeSet<u128>,
     ) -> bool {
         let Some(view) = self.view(key) else { return false };
-        let is_foreign = |added: &Added| self.is_foreign(key, added, own);
-        if member.is_some() || view.len() < MIN_CACHED_MEMBERS || self.is_merging() {
-            return view.increments(member).any(is_foreign);
+        if member.is_some() || view.len() < MIN_CACHED_MEMBERS {
+            return view.increments(member).any(|added| self.is_foreign(key, added, own));
         }
-        if view.added().is_some_and(is_foreign) {
-            return true;
-        }
-        let mut answers = self.foreign_increments.answers.borrow_mut();
-        if let Some(Answer { members, is_complete }) = answers.get_mut(key) {
-            members.retain(|member| view.increments(Some(member)).any(is_foreign));
-            if *is_complete || !members.is_empty() {
-                return !members.is_empty();
-            }
-        }
-        let mut fields = [view.hash(), view.sorted()].into_iter().flatten().flatten();
-        let found = fields.find(|(_, field)| field.added.get().is_some_and(is_foreign));
-        if answers.len() >= MAX_CACHED_KEYS {
-            answers.clear();
-        }
-        let members = found.iter().map(|(member, _)| Blob::clone(member)).collect();
-        answers.insert(key.into(), Answer { members, is_complete: found.is_none() });
-        found.is_some()
+        self.search_key(key, view, own) != Some(false)
     }
 
-    /// Does the same for all keys of a database. A held flush asks at each tick, and finds the same key again.
+    /// Does the same for all keys of a database.
     pub(crate) fn has_foreign_increments_in(&self, database: Database, own: &BTreeSet<u128>) -> bool {
-        let mut found = self.foreign_increments.found.borrow_mut();
-        if found.get(&database).is_some_and(|key| self.has_foreign_increments(key, None, own)) {
-            return true;
+        self.search_database(database, own) != Some(false)
+    }
+
+    fn search_key(&self, key: &[u8], view: View<'_>, own: &BTreeSet<u128>) -> Finding {
+        let is_foreign = |added: &Added| self.is_foreign(key, added, own);
+        if view.added().is_some_and(is_foreign) {
+            return Some(true);
         }
-        let mut all = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let first = all.find(|(key, entry)| {
-            entry.peek().view().increments(None).any(|added| self.is_foreign(key, added, own))
-        });
-        found.extend(first.map(|(key, _)| (database, key.clone())));
-        first.is_some()
+        let (all, maps) = (&self.foreign_increments, [view.hash(), view.sorted()]);
+        let is_long =
+            maps.iter().flatten().map(|fields| fields.len()).sum::<usize>() >= MIN_INTERRUPTED_MEMBERS;
+        // The rest of the merge may add increments anywhere.
+        if !self.is_merged(key) {
+            if is_long {
+                all.interrupt()?;
+            }
+            return Some(view.increments(None).any(is_foreign));
+        }
+        let mut searches = all.in_keys.borrow_mut();
+        if searches.len() >= MAX_CACHED_KEYS {
+            searches.retain(|_, search| search.is_long);
+        }
+        let search = searches.entry(key.into()).or_default();
+        search.is_long = is_long;
+        let check = |_: &Blob, field: &Field| {
+            if is_long {
+                all.spend(1 + field.added.get().map_or(0, |_| COUNTER_COST))?;
+            }
+            Some(field.added.get().is_some_and(is_foreign))
+        };
+        let fields_after =
+            |at: usize, last: Option<&Blob>| maps[at].map(|it| after(it, last)).into_iter().flatten();
+        Some(
+            search.check_suspects(|member| Some(view.increments(Some(member)).any(is_foreign)))?
+                || search.resume(maps.len(), fields_after, check)?,
+        )
+    }
+
+    fn search_database(&self, database: Database, own: &BTreeSet<u128>) -> Finding {
+        let all = &self.foreign_increments;
+        let check = |key: &Blob, view: View<'_>| {
+            if view.len() >= MIN_INTERRUPTED_MEMBERS {
+                return self.search_key(key, view, own);
+            }
+            all.spend(KEY_COST + view.len() * COUNTER_COST)?;
+            Some(view.increments(None).any(|added| self.is_foreign(key, added, own)))
+        };
+        let (mut searches, mut unsaved) = (all.in_databases.borrow_mut(), Search::default());
+        let search = if self.is_merging() {
+            all.interrupt().map(|()| &mut unsaved)?
+        } else {
+            searches.entry(database).or_default()
+        };
+        let keys_after = |shard: usize, last: Option<&Blob>| database.entries(&self.all[shard], last);
+        Some(
+            search.check_suspects(|key| self.view(key).map_or(Some(false), |view| check(key, view)))?
+                || search.resume(self.all.len(), keys_after, |key, entry| {
+                    let finding = check(key, entry.peek().view())?;
+                    all.spent.update(|spent| spent + usize::from(entry.is_packed()) * PACKED_COST);
+                    Some(finding)
+                })?,
+        )
     }
 
     fn is_foreign(&self, key: &[u8], added: &Added, own: &BTreeSet<u128>) -> bool {
@@ -88,20 +232,22 @@ impl Keyspace {
         writers.any(|id| id != shard.id() && !own.contains(&id.as_u128()))
     }
 
-    /// Adds the members to which other nodes have added since `before` to the answers.
+    /// Adds the keys and members to which other nodes have added since `before` to the suspects.
     pub(super) fn note_increments_since(&mut self, shard: usize, before: &Version) {
-        let answers = self.foreign_increments.answers.get_mut();
-        let Some(delta) = (!answers.is_empty()).then(|| self.all[shard].since(before)).flatten() else {
-            return answers.clear();
-        };
+        let ForeignIncrements { in_keys, in_databases, .. } = &mut self.foreign_increments;
+        let (in_keys, in_databases) = (in_keys.get_mut(), in_databases.get_mut());
+        if in_keys.is_empty() && in_databases.is_empty() {
+            return;
+        }
+        let Some(delta) = self.all[shard].since(before) else { return self.invalidate_increments() };
         for (key, change) in delta.change().iter() {
-            let Some(answer) = answers.get_mut(key) else { continue };
-            for member in incremented_members(change) {
-                if answer.members.len() >= MAX_FOUND_MEMBERS {
-                    answer.is_complete = false;
-                    break;
-                }
-                answer.members.insert(member.clone());
+            if let Some(search) = in_keys.get_mut(key) {
+                incremented_members(change).for_each(|member| search.suspect(member));
+            }
+            if let Some(search) = in_databases.get_mut(&Database::of(key))
+                && has_new_increments(change)
+            {
+                search.suspect(key);
             }
         }
     }
@@ -116,8 +262,10 @@ impl Keyspace {
         self.is_catching_up = is_catching_up;
     }
 
+    /// Forgets all searches, since any key may have changed.
     pub(super) fn invalidate_increments(&mut self) {
-        self.foreign_increments.answers.get_mut().clear();
+        self.foreign_increments.in_keys.get_mut().clear();
+        self.foreign_increments.in_databases.get_mut().clear();
     }
 }
 
@@ -153,7 +301,7 @@ mod tests {
     // Only debug builds count visits.
     #[cfg(debug_assertions)]
     #[test]
-    fn a_large_key_is_searched_again_only_if_the_members_that_were_found_have_no_increments_left() {
+    fn a_large_key_is_searched_again_only_after_more_increments_than_it_has_suspects() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
         [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
         let mut after = |write: fn(&mut Keyspace, &[u8]), members: std::ops::Range<u16>| {
@@ -178,6 +326,83 @@ mod tests {
         assert_eq!([after(set, 0..8_000), after(set, 0..200)], [(true, false), (false, false)]);
         assert_eq!([after(add, 7_999..8_000), after(remove, 7_900..8_000)], [(false, true), (false, false)]);
         assert_eq!([after(add, 7_000..7_200), after(remove, 7_000..7_100)], [(false, true), (true, true)]);
-        assert_eq!([after(add, 7_100..7_101), after(remove, 7_100..7_200)], [(false, true), (true, false)]);
+        assert_eq!([after(add, 7_100..7_101), after(remove, 7_100..7_200)], [(false, true), (false, false)]);
+    }
+
+    /// Returns the result of a search in steps, and their number.
+    fn in_steps(keys: &mut Keyspace, search: impl Fn(&Keyspace) -> bool) -> (bool, usize) {
+        let found = (1..10_000).find_map(|steps| {
+            keys.reset_pace();
+            Some((keys.search_in_steps(|| search(keys))?, steps))
+        });
+        found.expect("the search ends")
+    }
+
+    #[test]
+    fn long_searches_take_several_steps_and_are_not_repeated() {
+        let (keys, own) = (&mut Keyspace::new(Sharding::SIXTEEN), &BTreeSet::new());
+        for name in (0..5 * STEP_COST).map(usize::to_be_bytes) {
+            keys.set_fields(b"large", &[[&name, b"1"]]).unwrap();
+            keys.increment(&name, 1).unwrap();
+        }
+        let in_key = |keys: &Keyspace| keys.has_foreign_increments(b"large", None, own);
+        let in_database = |keys: &Keyspace| keys.has_foreign_increments_in(Database::default(), own);
+        assert_eq!([(); 2].map(|()| in_steps(keys, in_key)), [(false, 5), (false, 1)]);
+        assert_eq!([(); 2].map(|()| in_steps(keys, in_database)), [(false, 5 * KEY_COST), (false, 1)]);
+    }
+
+    #[test]
+    fn interrupted_searches_agree_with_a_visit_of_all_members() {
+        let (own, mut findings) = (&BTreeSet::new(), BTreeSet::new());
+        for seed in 0..20 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+            [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
+            for name in (0..1_500_u16).map(u16::to_be_bytes) {
+                oslo.set_fields(b"large", &[[&name, b"1"]]).unwrap();
+            }
+            (0..500_u16).for_each(|name| _ = oslo.increment(&name.to_be_bytes(), 1));
+            let mut incremented = Vec::new();
+            for _ in 0..60 {
+                let before = oslo.watch(0);
+                let count = [1, 1, 2 * MAX_SUSPECTS][random.usize(..3)];
+                let action = random.u8(..12);
+                for name in std::iter::repeat_with(|| random.u16(..1_500).to_be_bytes()).take(count) {
+                    match action {
+                        0 => _ = lima.increment_field(b"large", &name, 1),
+                        1 => _ = lima.increment_float(&name, b"0.5"),
+                        2 => _ = lima.increment_field(&name, b"small", 1),
+                        _ => break,
+                    }
+                    incremented.push(name);
+                }
+                // The last one may be no suspect, so only a further search finds it.
+                let removed = match action {
+                    3..6 => incremented.len().saturating_sub(1),
+                    6..9 => incremented.len(),
+                    _ => 0,
+                };
+                for name in incremented.drain(..removed) {
+                    _ = lima.remove_fields(b"large", &[&name]);
+                    lima.delete(&name);
+                }
+                oslo.all[0].apply(lima.all[0].since(&before).unwrap());
+                oslo.merged(0, &before);
+
+                let has = |key: &Blob| {
+                    oslo.view(key).unwrap().increments(None).any(|added| oslo.is_foreign(key, added, own))
+                };
+                let expected = [has(&b"large"[..].into()), oslo.all[0].iter().any(|(key, _)| has(key))];
+                let at = random.usize(..2);
+                oslo.reset_pace();
+                let finding = oslo.search_in_steps(|| match at {
+                    0 => oslo.has_foreign_increments(b"large", None, own),
+                    _ => oslo.has_foreign_increments_in(Database::default(), own),
+                });
+                assert!(finding.is_none_or(|has| has == expected[at]), "seed {seed}");
+                findings.insert((at, finding));
+            }
+        }
+        assert_eq!(findings.len(), 6, "{findings:?}");
     }
 }

@@ -356,6 +356,7 @@ impl Keyspace {
         keys.work(uptime);
         if !was_merging && keys.is_merging() {
             merging.joined.insert(shard, before);
+            self.invalidate_increments();
             self.changes.end_absences(|key| self.sharding.of(key) == shard);
             // A quorum may wait for the version after a join.
             self.changed(shard);
@@ -483,7 +484,6 @@ impl Keyspace {
         let before =
             if self.all[shard].is_merging() { joined.get(&shard).cloned() } else { joined.remove(&shard) };
         let Some(before) = before else { return };
-        self.invalidate_increments();
         let keys: Vec<Blob> = self.all[shard].take_merged_keys();
         self.rank_later(keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect());
         let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();

@@ -200,14 +200,21 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: Option<Part>)
     }
 }
 
+/// Returns true if a change adds increments to the number of a key, or to a member.
+pub(crate) fn has_new_increments(change: &<Entry as Editable>::Change) -> bool {
+    change.extras.get().is_some_and(|extras| adds(&extras.added))
+        || incremented_members(change).next().is_some()
+}
+
 /// Returns the members to which a change adds increments.
 pub(crate) fn incremented_members(change: &<Entry as Editable>::Change) -> impl Iterator<Item = &Blob> {
-    let adds = |added: &<Added as Editable>::Change| {
-        let mut parts = added.parts.get().into_iter().flat_map(|parts| parts.events());
-        added.whole.events().any(|event| event.add().is_some()) || parts.any(|event| event.add().is_some())
-    };
     let members =
         change.more.get().into_iter().flat_map(|more| [Some(&more.hash), more.sorted.get()]).flatten();
     let members = members.flat_map(|fields| fields.iter());
-    members.filter(move |(_, field)| field.added.get().is_some_and(adds)).map(|(name, _)| name)
+    members.filter(|(_, field)| field.added.get().is_some_and(adds)).map(|(name, _)| name)
+}
+
+fn adds(added: &<Added as Editable>::Change) -> bool {
+    let mut parts = added.parts.get().into_iter().flat_map(|parts| parts.events());
+    added.whole.events().any(|event| event.add().is_some()) || parts.any(|event| event.add().is_some())
 }
