@@ -122,6 +122,9 @@ pub(super) struct Open {
     pub(super) reports: Vec<Option<Report>>,
     /// True once this node has sent its first reports.
     has_sent_reports: bool,
+    /// The peer's [ceilings](super::stability) for settling, and the last ones that it was sent.
+    pub(super) ceilings: Vec<Version>,
+    sent_ceilings: Vec<Version>,
     /// The frames that are sent before those of links, since clients wait for them.
     urgent: VecDeque<Vec<u8>>,
     /// The published messages, which follow the writes that they may wait for, and the other broadcasts.
@@ -177,6 +180,8 @@ impl Open {
             held: BTreeMap::new(),
             reports: vec![None; shards],
             has_sent_reports: false,
+            ceilings: Vec::new(),
+            sent_ceilings: Vec::new(),
             urgent: VecDeque::new(),
             messages: Backlog::default(),
             broadcasts: Backlog::default(),
@@ -287,6 +292,7 @@ impl Cluster {
             Frame::FirstReport(Question { shard, version, .. }) => {
                 open.reports[shard] = Some(Report { met: Version::new(), next: version });
             }
+            Frame::Ceilings(versions) => open.ceilings = versions,
             Frame::Steps(steps) => self.backpressure.handle_steps(keys, *id, steps, self.uptime),
             Frame::Credit(weight) => open.credit.handle(weight, self.backpressure.own_weight(keys)),
             Frame::Pause(is_on) => open.pauses.received = is_on,
@@ -403,6 +409,7 @@ impl Cluster {
             self.links.batching = Batching::default();
             return;
         }
+        self.update_ceilings(keys, false);
         let [messages, broadcasts] = [true, false].map(|is_message| -> Vec<Arc<[u8]>> {
             let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
             frames.map(|frame| frame.encode().into()).collect()
@@ -433,6 +440,14 @@ impl Cluster {
             }
             open.messages.extend(&messages, &open.peer.name);
             open.broadcasts.extend(&broadcasts, &open.peer.name);
+            if open.sent_ceilings != self.stability.ceilings {
+                // No report may overtake them.
+                if !outbox.has_room(connection) {
+                    continue;
+                }
+                open.sent_ceilings.clone_from(&self.stability.ceilings);
+                outbox.push(connection, Frame::Ceilings(open.sent_ceilings.clone()).encode());
+            }
             while outbox.has_room(connection)
                 && let Some(frame) = open.urgent.pop_front().or_else(|| open.broadcasts.pop())
             {
@@ -635,6 +650,7 @@ impl Cluster {
         self.pass_breakers(TICK);
         self.log_transfers(keys);
         self.tick_relays(keys);
+        self.update_ceilings(keys, true);
         if self.uptime >= self.links.ping_at && !self.links.all.is_empty() {
             self.links.ping_at = self.uptime + PING_INTERVAL;
             let probes = self.digests.poll_probes(keys, self.uptime).into_iter().map(Frame::Probe);

@@ -4,6 +4,9 @@
 //!
 //! Peers report their versions on their links. If no node is linked to all others, each also posts them as a
 //! notice in the list of members.
+//!
+//! A removal in parts spares the increments that arrive meanwhile, so no node may combine them with earlier ones. The node
+//! that removes sends its peers *ceilings*, before any version beyond them.
 
 use rejoin::Version;
 
@@ -40,6 +43,8 @@ pub(super) struct Stability {
     has_old_reports: bool,
     /// The monotonic time of the next post.
     post_at: u64,
+    /// The version of each shard beyond which peers must not settle. There are none without a removal.
+    pub(super) ceilings: Vec<Version>,
 }
 
 impl Cluster {
@@ -63,9 +68,9 @@ impl Cluster {
             if self.uptime < self.stability.due_at { keys.log_bytes().1 / LOG_BYTES_PER_EVENT } else { 0 };
         let min_events = u128::from(many).max(MIN_EVENTS as u128);
         for shard in (self.stability.next..shards).chain(0..self.stability.next) {
-            let all = keys.replica(shard).version().clone();
-            let all = posted.iter().fold(all, |all, versions| all.intersection(&versions[shard]));
-            let mut stable = keys.removed_versions(shard).fold(all, |stable, seen| stable.intersection(seen));
+            let ceilings = links.all.values().filter_map(|open| open.ceilings.get(shard));
+            let bounds = posted.iter().map(|versions| &versions[shard]).chain(ceilings);
+            let mut stable = bounds.fold(keys.settleable(shard), |all, bound| all.intersection(bound));
             let replica = keys.replica_mut(shard);
             for open in links.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
@@ -98,6 +103,15 @@ impl Cluster {
         false
     }
 
+    /// Sets the ceilings when removals begin or end, and raises them at a tick. Those of later removals are higher anyway.
+    pub(super) fn update_ceilings(&mut self, keys: &Keyspace, is_tick: bool) {
+        let is_needed = keys.is_removing() && !self.has_jetstream();
+        if is_tick || is_needed == self.stability.ceilings.is_empty() {
+            let shards = keys.sharding().all().filter(|_| is_needed);
+            self.stability.ceilings = shards.map(|shard| keys.settleable(shard)).collect();
+        }
+    }
+
     fn unlinked_members(&self) -> impl Iterator<Item = NodeId> {
         self.members.keys().copied().filter(|id| self.links.all.values().all(|open| open.peer.id != *id))
     }
@@ -115,7 +129,7 @@ impl Cluster {
             && self.links.is_surveyed
             && !self.is_older_copy(keys)
         {
-            let versions = keys.shards().iter().map(|shard| shard.version().clone()).collect();
+            let versions = keys.sharding().all().map(|shard| keys.settleable(shard)).collect();
             let posted: Posted = (sum_of_terms(keys), versions);
             keys.withdraw(Topic::Report, |node| !self.members.contains_key(&node));
             keys.post(Topic::Report, self.id(), Some(&posted));

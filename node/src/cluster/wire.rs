@@ -23,6 +23,7 @@ const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
 const PAUSE: u8 = 0xf1;
 const CREDIT: u8 = 0xf2;
+const CEILINGS: u8 = 0xef;
 
 /// The maximum number of a client's bytes in one broadcast. Other frames pass between two of them.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 60_000;
@@ -36,6 +37,8 @@ pub(crate) enum Frame<'a> {
     Probe(Probe),
     /// The version from which on the sender's reports count for [settling](super::stability).
     FirstReport(Question),
+    /// The version of each shard beyond which the receiver must not settle, or none.
+    Ceilings(Vec<Version>),
     /// A request for the system clock, with the sender's monotonic time.
     Ping(u64),
     /// The progress of the transfer that the sender receives: see [`backpressure`](super::backpressure).
@@ -131,6 +134,7 @@ impl<'a> Frame<'a> {
             Frame::Meshed(is_meshed) => tagged(MESHED, is_meshed.encode()),
             Frame::Probe(probe) => tagged(PROBE, probe.encode()),
             Frame::FirstReport(report) => tagged(FIRST_REPORT, fields(report).encode()),
+            Frame::Ceilings(versions) => tagged(CEILINGS, versions.encode()),
             Frame::Steps(steps) => tagged(STEPS, steps.encode()),
             Frame::Credit(weight) => tagged(CREDIT, weight.encode()),
             Frame::Pause(is_on) => tagged(PAUSE, is_on.encode()),
@@ -159,7 +163,8 @@ impl<'a> Frame<'a> {
             SUBSCRIBERS => Frame::Subscribers(Codec::decode(content).ok()?),
             PAUSE => Frame::Pause(Codec::decode(content).ok()?),
             CREDIT => Frame::Credit(Codec::decode(content).ok()?),
-            ..SUBSCRIBERS => Frame::Link(tag, content),
+            CEILINGS => Frame::Ceilings(Codec::decode(content).ok()?),
+            ..CEILINGS => Frame::Link(tag, content),
             MESHED => Frame::Meshed(Codec::decode(content).ok()?),
             STEPS => Frame::Steps(Codec::decode(content).ok()?),
             PROBE => Frame::Probe(Codec::decode(content).ok()?),

@@ -10,7 +10,7 @@ use rejoin::codec::Packed;
 
 use super::accesses::Accesses;
 use super::database::{Database, selectable};
-use super::entry::{Blob, Entry, NEVER, expire};
+use super::entry::{Blob, Entry, NEVER, expire_for_eviction};
 use super::expiry::{Index, Slot, TOMBSTONE, deadline_in};
 use super::murmur::murmur;
 use super::scan::draws;
@@ -167,7 +167,7 @@ impl Keyspace {
         } else {
             // No client waits for the end of this removal. So other nodes, and this one after a crash, must
             // not take the remaining members for the value.
-            self.writer_of(shard).edit_at(now, |keys| expire(&mut keys.entry(key.into()), now));
+            self.writer_of(shard).edit_at(now, |keys| expire_for_eviction(&mut keys.entry(key.into()), now));
             self.index(shard, key);
             self.hidden.entry(key.into()).or_default();
             None

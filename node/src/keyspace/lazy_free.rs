@@ -10,8 +10,8 @@
 //! the key wait for that.
 //!
 //! New members would mix with the old ones. So a new collection waits as the *successor* of the removal, and is
-//! written with its last part. Its request has been executed by then, so nothing can refuse it any more. It also
-//! replaces what other nodes have written meanwhile.
+//! written with its last part. Its request has been executed by then, so nothing can refuse it any more. If it was
+//! computed from other keys, it spares what other nodes have written meanwhile, since it has not read that.
 //!
 //! A node that is [catching up](crate::cluster::catch_up) must not reset the increments that arrive meanwhile. It spares
 //! later facts beneath a string too, and leaves a counter whole that has both kinds. It has no successors.
@@ -79,7 +79,8 @@ pub(super) struct Removal {
     successor: Option<Successor>,
 }
 
-type Successor = Box<dyn FnOnce(&mut Keyspace, &[u8]) + Send>;
+/// Writes to a key. It gets the version before the writes of other nodes, if there were any.
+type Successor = Box<dyn FnOnce(&mut Keyspace, &[u8], Option<&Version>) + Send>;
 
 impl Removal {
     fn delays_reads(&self) -> bool {
@@ -282,16 +283,18 @@ impl Keyspace {
 
     /// Completes the removal of a hidden key, if it has a successor or another node has written to it.
     pub(super) fn reveal(&mut self, key: &[u8]) {
-        if let Some(successor) = self.hidden.get_mut(key).and_then(|removal| removal.successor.take()) {
-            self.erase(key);
-            successor(self, key);
-        } else if let Some(seen) = self.hidden.get_mut(key).and_then(|removal| removal.seen.take()) {
+        let Some(removal) = self.hidden.get_mut(key).filter(|removal| removal.delays_reads()) else { return };
+        let Removal { seen, successor, .. } = std::mem::take(removal);
+        if let Some(seen) = &seen {
             self.hidden.remove(key);
-            self.remove_seen(key, &seen);
-            if self.has(key) {
-                self.notify_merged(vec![(key.into(), None)], &seen);
+            self.remove_seen(key, seen);
+            if self.has(key) && successor.is_none() {
+                self.notify_merged(vec![(key.into(), None)], seen);
             }
+        } else {
+            self.erase(key);
         }
+        successor.into_iter().for_each(|write| write(self, key, seen.as_ref()));
     }
 
     /// Completes the removals that have a successor.
@@ -306,16 +309,6 @@ impl Keyspace {
         let kept = self.reset_mixed(key, seen, 0..usize::MAX);
         let removed = self.write_within(key, seen, |entry| kept.delete_others(entry));
         debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
-    }
-
-    /// Returns the versions at which the removals in a shard have begun. They must tell earlier increments from later
-    /// ones, so those cannot be combined yet.
-    pub(crate) fn removed_versions(&self, shard: usize) -> impl Iterator<Item = &Version> {
-        let whole = self.hidden.iter().chain(&self.overwritten).map(|(key, removal)| (key, &removal.seen));
-        let all = whole.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
-        let own = all.filter(move |(key, _)| self.of(key) == shard);
-        let flushed = self.flushes.values().map(move |flush| &flush.before[shard]);
-        own.filter_map(|(_, seen)| seen.as_ref()).chain(flushed)
     }
 
     /// Lets the next request begin removals in parts.
@@ -441,10 +434,16 @@ impl Keyspace {
 
     /// Runs a write that replaces a key: at once, or after a large value is removed in parts. It would also replace
     /// the increments that arrive meanwhile, so a node that is catching up cannot wait.
-    pub(super) fn store(&mut self, key: &[u8], write: impl FnOnce(&mut Self, &[u8]) + Send + 'static) {
+    pub(super) fn store(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(&mut Self, &[u8], Option<&Version>) + Send + 'static,
+    ) {
         let may_wait = matches!(self.deferral, Deferral::Allowed) && !self.is_catching_up;
         let is_large = may_wait && self.is_large(key) && self.has(key);
-        let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else { return write(self, key) };
+        let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else {
+            return write(self, key, None);
+        };
         unfinished.push(key.into());
         self.hidden.insert(key.into(), Removal { successor: Some(Box::new(write)), ..Removal::default() });
     }

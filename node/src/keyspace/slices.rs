@@ -184,6 +184,11 @@ impl Keyspace {
         self.has_busy() && self.busy().any(Replica::is_merging)
     }
 
+    /// Returns the version that a shard had before its join, until all keys are merged.
+    pub(super) fn version_before_join(&self, shard: usize) -> Option<&Version> {
+        self.merging.as_ref()?.joined.get(&shard)
+    }
+
     pub(crate) fn is_merged(&self, key: &[u8]) -> bool {
         !self.is_merging() || self.all[self.of(key)].is_merged(&key.into())
     }

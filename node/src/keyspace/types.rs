@@ -21,8 +21,8 @@ use super::Keyspace;
 use super::database::{Database, name_of};
 use super::entry::stream::{Contents, fill};
 use super::entry::{
-    Blob, Collections, Entry, NEVER, StringValue, View, copy, delete, edit_stream, expire, repeat_expiry,
-    set, set_field, view,
+    Blob, Collections, Entry, NEVER, StringValue, View, begin_without_expiry, copy, delete, edit_stream,
+    expire, repeat_expiry, set, set_field, view,
 };
 use crate::error::Error;
 
@@ -181,6 +181,22 @@ impl Keyspace {
         count
     }
 
+    /// Replaces a key by a collection. With `seen`, the write is concurrent to the later ones.
+    fn replace_seen(
+        &mut self,
+        key: &[u8],
+        seen: Option<&Version>,
+        write: impl FnOnce(&mut Handle<'_, Collections>),
+    ) {
+        let Some(seen) = seen else { return self.replace(key, |entry| entry.more.edit(write)) };
+        let now = self.now;
+        let written = self.write_within(key, seen, |entry| {
+            entry.more.edit(write);
+            begin_without_expiry(entry, now);
+        });
+        debug_assert!(written.is_ok(), "the counters with earlier increments were reset");
+    }
+
     fn put_copy(&mut self, key: &[u8], from: &Entry) {
         self.begin_rewrite(key);
         self.notify_replacement(key);
@@ -193,7 +209,7 @@ impl Keyspace {
         if expires_at <= self.now {
             return self.store_nothing(key);
         }
-        self.store(key, move |keys, key| keys.put_value(key, value, expires_at));
+        self.store(key, move |keys, key, _| keys.put_value(key, value, expires_at));
     }
 
     fn put_value(&mut self, key: &[u8], value: Value, expires_at: u64) {

@@ -2,6 +2,7 @@
 
 mod backpressure;
 mod caches;
+mod removals;
 mod returning;
 mod shards;
 

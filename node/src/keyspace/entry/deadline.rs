@@ -12,6 +12,7 @@
 //! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 //! | `EXPIRE k 10` | `INCR k`, which repeats an earlier expiry | the sum, for 10 seconds |
 //! | `DEL k`, `SADD k a` | `SADD k b`, which repeats an earlier expiry | both, without an expiry |
+//! | evicts a large `k` | `EXPIRE k 60` | nothing |
 //! | `SET k a EX 60` | a later `APPEND k b` | the appended text, for 60 seconds |
 
 use rejoin::causality::Ticks;
@@ -24,6 +25,8 @@ use super::{Entry, Extras, NEVER, StringValue, View, view, winner};
 const BIRTH: u64 = 0;
 /// The bit that marks a repetition. No clock gets that far.
 const REPEATED: u64 = 1 << 48;
+/// The bit that marks the eviction of a large value.
+const EVICTED: u64 = 1 << 49;
 
 element! {
     /// An expiry that was set without a text, as by `EXPIRE`.
@@ -31,15 +34,15 @@ element! {
     pub(crate) struct Deadline {
         /// The time, in milliseconds since the Unix epoch, or [`BIRTH`].
         at: u64,
-        /// The time at which the value began, as far as the writer knew, and [`REPEATED`]. The expiry does not apply to
-        /// later texts.
+        /// The time at which the value began, as far as the writer knew, with [`REPEATED`] or [`EVICTED`]. The expiry
+        /// does not apply to later texts.
         seen: u64,
     }
 }
 
 impl Deadline {
     fn seen(&self) -> u64 {
-        self.seen & !REPEATED
+        self.seen & !(REPEATED | EVICTED)
     }
 
     fn is_repeated(&self) -> bool {
@@ -62,9 +65,12 @@ impl<'a> View<'a> {
     /// Returns the one that applies of the text's expiry and those beside it.
     #[inline(never)]
     fn resolve_expiry(self, text: u64) -> u64 {
-        let (mut set, mut repeated, mut birth, mut began) = (None, None, None, 0);
+        let (mut set, mut repeated, mut evicted, mut birth, mut began) = (None, None, None, None, 0);
         self.deadlines().for_each(|deadline| {
             began = began.max(deadline.seen());
+            if deadline.seen & EVICTED != 0 {
+                evicted = evicted.max(Some(deadline.at));
+            }
             match deadline.at {
                 BIRTH => birth = birth.max(Some(deadline.seen())),
                 at if deadline.is_repeated() => repeated = repeated.max(Some((deadline.seen(), at))),
@@ -76,7 +82,8 @@ impl<'a> View<'a> {
         // The expiry of a SET is only left as a repetition once its text is continued.
         let applies = |seen: u64| seen == began && Some(seen) >= birth || self.last_set_at() > 0;
         let repeated = repeated.filter(|(seen, _)| applies(*seen)).map(|(_, at)| at);
-        let deadline = set.filter(|at| *at > began).or(set.max(repeated)).unwrap_or(text);
+        let current = evicted.filter(|at| *at >= began).or(set.filter(|at| *at > began));
+        let deadline = current.or(set.max(repeated)).unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
         if deadline == NEVER || birth >= Some(deadline) { NEVER } else { deadline }
     }
@@ -150,10 +157,21 @@ pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
     }
 }
 
+/// Does the same beside concurrent writes, which may have repeated the expiry of the former value.
+pub(crate) fn begin_without_expiry(entry: &mut Handle<'_, Entry>, now: u64) {
+    entry.extras.edit(|extras| extras.expires_at.set(Deadline { at: BIRTH, seen: now }));
+}
+
 /// Sets the expiry, or removes it with [`NEVER`].
 pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
     let deadline = view(entry).expiry(at);
     entry.extras.edit(|extras| extras.expires_at.set(deadline));
+}
+
+/// Expires a value whose members are about to be evicted. A concurrent expiry must not win: it would show the rest of them.
+pub(crate) fn expire_for_eviction(entry: &mut Handle<'_, Entry>, now: u64) {
+    let Deadline { seen, .. } = view(entry).expiry(now);
+    entry.extras.edit(|extras| extras.expires_at.set(Deadline { at: now, seen: seen | EVICTED }));
 }
 
 /// Repeats the present expiry.

@@ -75,16 +75,18 @@ impl Sorted {
         old.is_some()
     }
 
-    /// Fills an empty set with different members. They are written in their order, and ranked all at once.
+    /// Adds different members to a set. They are written in their order, and ranked all at once.
     pub(crate) fn fill(sorted: &mut Edit<'_, Sorted>, mut rows: Vec<Row>) {
         rows.sort_by(|(_, a), (_, b)| a.cmp(b));
+        let was_empty = sorted.scores.is_empty();
         let scores = &mut sorted.inner();
         for (score, member) in &mut rows {
             *score = Total::new(set_score(scores, member, score.get()));
         }
-        if rows.len() > MAX_UNRANKED && rows.len() == sorted.scores.len() {
+        if was_empty && rows.len() > MAX_UNRANKED && rows.len() == sorted.scores.len() {
             *sorted.kept() = rows.into_iter().collect();
         }
+        sorted.prepare_ranks();
     }
 
     /// Frees the ranks of a set whose members are all being removed.

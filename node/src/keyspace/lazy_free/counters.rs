@@ -62,6 +62,20 @@ impl Counters {
 }
 
 impl Keyspace {
+    /// Returns the events of a shard that any node may settle, as far as this one is concerned. Its removals must tell
+    /// earlier increments from later ones, so those cannot be combined yet.
+    pub(crate) fn settleable(&self, shard: usize) -> Version {
+        let whole = self.hidden.iter().chain(&self.overwritten).map(|(key, removal)| (key, &removal.seen));
+        let all = whole.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
+        let own = all.filter_map(|(key, seen)| seen.as_ref().filter(|_| self.of(key) == shard));
+        let flushed = self.flushes.values().map(|flush| &flush.before[shard]);
+        // A removal learns of the writes in a transfer only when its key is merged.
+        let joined = self.version_before_join(shard).filter(|_| self.is_removing());
+        own.chain(flushed)
+            .chain(joined)
+            .fold(self.all[shard].version().clone(), |all, seen| all.intersection(seen))
+    }
+
     /// Resets the [mixed](Self::is_mixed) counters among some members of a key, since none can be reset in part. Their
     /// later increments were added to the old value, so they come before the removal.
     ///

@@ -670,3 +670,81 @@ fn a_single_counter_is_deleted_at_once() {
     keys.allow_parts();
     assert!(keys.delete_lazily(KEY) && !keys.is_removing());
 }
+
+#[test]
+fn a_result_that_is_stored_in_parts_merges_with_other_writes_as_one_that_is_stored_at_once() {
+    fn score(keys: &mut Keyspace, score: f64, member: &[u8]) {
+        keys.set_scores(KEY, &[(score, member)], Condition::default()).unwrap();
+    }
+    let stores: [fn(&mut Keyspace); 2] = [
+        |keys| keys.store_set(KEY, vec![b"result"[..].into()], "sunionstore"),
+        |keys| {
+            let rows = (0..100).map(|n| (rejoin::Total::new(n.into()), [n][..].into()));
+            keys.store_sorted(KEY, rows.collect(), "zunionstore");
+        },
+    ];
+    let writes: [fn(&mut Keyspace); 6] = [
+        |keys| score(keys, 7.5, b"new"),
+        |keys| score(keys, 7.5, &MAX_REMOVED_MEMBERS.to_be_bytes()),
+        |keys| _ = keys.increment_score(KEY, &[3], 50.5, Condition::default()).unwrap(),
+        |keys| keys.expire(KEY, keys.now + 90_000),
+        |keys| keys.set_string(KEY, StringValue::new(&b"text"[..], NEVER)),
+        |keys| _ = keys.delete(KEY) && keys.add_members(KEY, &[b"new"]).is_ok(),
+    ];
+    let mut full = keyspace();
+    (0..=2 * MAX_REMOVED_MEMBERS).for_each(|n| score(&mut full, 1.0, &n.to_be_bytes()));
+    full.expire(KEY, full.now + 60_000);
+    for (row, write) in writes.into_iter().enumerate() {
+        for store in stores {
+            let [at_once, in_parts] = [false, true].map(|waits| {
+                let [mut here, mut there] = [keyspace(), keyspace()];
+                [here.now, there.now] = [full.now + 2, full.now + 1];
+                [&mut here, &mut there].into_iter().for_each(|keys| merge(keys, &full));
+                if waits {
+                    here.allow_parts();
+                    here.allow_deferral();
+                }
+                store(&mut here);
+                assert!(!here.end_deferral(0) && here.is_removing() == waits);
+                write(&mut there);
+                merge(&mut here, &there);
+                while !here.remove_some(&KEY.into()) {}
+                here.assert_invariants();
+                let view = here.view(KEY).unwrap();
+                let members: Vec<_> = view.set().into_iter().flat_map(|set| set.iter()).cloned().collect();
+                let rows = view.ranked().map(Sorted::ranks);
+                let rows = rows.map(|ranks| ranks.rows(0..ranks.len()).cloned().collect::<Vec<_>>());
+                (view.read().map(|text| text.into_owned()), members, rows, view.expires_at())
+            });
+            assert_eq!(in_parts, at_once, "row {row}");
+        }
+    }
+}
+
+#[test]
+fn no_concurrent_expiry_shows_a_part_of_an_evicted_key() {
+    let mut full = keyspace();
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = full.add_members(KEY, &[&n.to_be_bytes()]));
+    full.expire(KEY, full.now + 60_000);
+    for expires_at in [full.now + 90_000, NEVER] {
+        let [mut here, mut there] = [keyspace(), keyspace()];
+        [here.now, there.now] = [full.now + 1; 2];
+        [&mut here, &mut there].into_iter().for_each(|keys| merge(keys, &full));
+        let mut apart = keyspace();
+        merge(&mut apart, &full);
+        there.expire(KEY, expires_at);
+        here.evict(KEY);
+        assert!(!here.remove_some(&KEY.into()));
+        merge(&mut there, &here);
+        assert!(there.members_of(KEY) > 0 && !there.has(KEY));
+
+        // A value that begins later is not affected, even if its writer has missed the eviction.
+        apart.now = here.now + 1;
+        apart.delete(KEY);
+        apart.add_members(KEY, &[b"new"]).unwrap();
+        apart.expire(KEY, expires_at);
+        there.now = apart.now;
+        merge(&mut there, &apart);
+        assert_eq!((there.members_of(KEY), there.expires_at(KEY)), (1, Some(expires_at)));
+    }
+}

@@ -56,8 +56,8 @@ impl Keyspace {
         if members.is_empty() {
             return self.store_nothing(key);
         }
-        self.store(key, move |keys, key| {
-            keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(members)));
+        self.store(key, move |keys, key, seen| {
+            keys.replace_seen(key, seen, |more| more.set.extend(members));
             keys.notify(b's', event, key);
         });
     }

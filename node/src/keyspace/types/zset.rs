@@ -175,10 +175,10 @@ impl Keyspace {
         if rows.is_empty() {
             return self.store_nothing(key);
         }
-        self.store(key, move |keys, key| {
+        self.store(key, move |keys, key, seen| {
             // Two transactions are faster than one that replaces the members, but make the key look new.
-            let (was_there, notifications) = (keys.remove(key), keys.events.pending.len());
-            keys.update_sorted(key, |sorted| Sorted::fill(sorted, rows));
+            let (was_there, notifications) = (seen.is_none() && keys.remove(key), keys.events.pending.len());
+            keys.replace_seen(key, seen, |more| more.sorted.edit(|sorted| Sorted::fill(sorted, rows)));
             if was_there {
                 keys.events.pending.truncate(notifications);
             }
