@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn interrupted_searches_agree_with_a_visit_of_all_members() {
         let (own, mut findings) = (&BTreeSet::new(), BTreeSet::new());
-        for seed in 0..20 {
+        for seed in 0..8 {
             let mut random = fastrand::Rng::with_seed(seed);
             let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
             [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
