@@ -24,8 +24,10 @@ use super::{Keyspace, Position, after};
 /// The number of members from which on the search of a key is kept, and the maximum number of the short ones that are.
 const MIN_CACHED_MEMBERS: usize = 128;
 const MAX_CACHED_KEYS: usize = 10_000;
-/// The maximum number of suspects. With more, the search begins again.
+/// The maximum number of suspects. With more, the search begins again. A long one would then never end, so it has room
+/// for far more than arrive between two steps.
 const MAX_SUSPECTS: usize = 64;
+const MAX_LONG_SUSPECTS: usize = STEP_COST / 2;
 /// The cost of the searches in an iteration, in members: a few milliseconds of work.
 const STEP_COST: usize = if cfg!(test) { 1_000 } else { 100_000 };
 /// The additional cost of a counter, of a key, and of unpacking one.
@@ -99,7 +101,7 @@ impl Search {
     }
 
     fn suspect(&mut self, name: &Blob) {
-        if self.suspects.len() < MAX_SUSPECTS {
+        if self.suspects.len() < if self.is_long { MAX_LONG_SUSPECTS } else { MAX_SUSPECTS } {
             self.suspects.insert(name.clone());
         } else if !self.suspects.contains(name) {
             self.next = (0, None);
@@ -185,18 +187,18 @@ impl Keyspace {
         }
         let search = searches.entry(key.into()).or_default();
         search.is_long = is_long;
+        let spend = |cost| if is_long { all.spend(cost) } else { Some(()) };
+        let check_suspect = |member: &Blob| {
+            spend(COUNTER_COST)?;
+            Some(view.increments(Some(member)).any(is_foreign))
+        };
         let check = |_: &Blob, field: &Field| {
-            if is_long {
-                all.spend(1 + field.added.get().map_or(0, |_| COUNTER_COST))?;
-            }
+            spend(1 + field.added.get().map_or(0, |_| COUNTER_COST))?;
             Some(field.added.get().is_some_and(is_foreign))
         };
         let fields_after =
             |at: usize, last: Option<&Blob>| maps[at].map(|it| after(it, last)).into_iter().flatten();
-        Some(
-            search.check_suspects(|member| Some(view.increments(Some(member)).any(is_foreign)))?
-                || search.resume(maps.len(), fields_after, check)?,
-        )
+        Some(search.check_suspects(check_suspect)? || search.resume(maps.len(), fields_after, check)?)
     }
 
     fn search_database(&self, database: Database, own: &BTreeSet<u128>) -> Finding {
@@ -214,9 +216,14 @@ impl Keyspace {
         } else {
             searches.entry(database).or_default()
         };
+        search.is_long = true;
+        let check_suspect = |key: &Blob| {
+            all.spend(COUNTER_COST)?;
+            self.view(key).map_or(Some(false), |view| check(key, view))
+        };
         let keys_after = |shard: usize, last: Option<&Blob>| database.entries(&self.all[shard], last);
         Some(
-            search.check_suspects(|key| self.view(key).map_or(Some(false), |view| check(key, view)))?
+            search.check_suspects(check_suspect)?
                 || search.resume(self.all.len(), keys_after, |key, entry| {
                     let finding = check(key, entry.peek().view())?;
                     all.spent.update(|spent| spent + usize::from(entry.is_packed()) * PACKED_COST);
@@ -325,8 +332,8 @@ mod tests {
         let remove = |keys: &mut Keyspace, name: &[u8]| _ = keys.remove_scores(b"top", &[name], "zrem");
         assert_eq!([after(set, 0..8_000), after(set, 0..200)], [(true, false), (false, false)]);
         assert_eq!([after(add, 7_999..8_000), after(remove, 7_900..8_000)], [(false, true), (false, false)]);
-        assert_eq!([after(add, 7_000..7_200), after(remove, 7_000..7_100)], [(false, true), (true, true)]);
-        assert_eq!([after(add, 7_100..7_101), after(remove, 7_100..7_200)], [(false, true), (false, false)]);
+        assert_eq!([after(add, 7_000..7_700), after(remove, 7_000..7_600)], [(false, true), (true, true)]);
+        assert_eq!([after(add, 7_600..7_601), after(remove, 7_600..7_700)], [(false, true), (false, false)]);
     }
 
     /// Returns the result of a search in steps, and their number.
@@ -352,6 +359,30 @@ mod tests {
     }
 
     #[test]
+    fn a_search_ends_while_another_node_creates_and_removes_counters() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
+        (0..3 * STEP_COST).for_each(|n| _ = oslo.set_fields(b"large", &[[&n.to_be_bytes(), b"1"]]));
+        let finding = (0..20).find_map(|_| {
+            for adds in [true, false] {
+                let before = oslo.watch(0);
+                for name in (0..=MAX_SUSPECTS).map(usize::to_le_bytes) {
+                    if adds {
+                        lima.increment_field(b"large", &name, 1).unwrap();
+                    } else {
+                        lima.remove_fields(b"large", &[&name]).unwrap();
+                    }
+                }
+                oslo.all[0].apply(lima.all[0].since(&before).unwrap());
+                oslo.merged(0, &before);
+            }
+            oslo.reset_pace();
+            oslo.search_in_steps(|| oslo.has_foreign_increments(b"large", None, &BTreeSet::new()))
+        });
+        assert_eq!(finding, Some(false));
+    }
+
+    #[test]
     fn interrupted_searches_agree_with_a_visit_of_all_members() {
         let (own, mut findings) = (&BTreeSet::new(), BTreeSet::new());
         for seed in 0..8 {
@@ -365,7 +396,7 @@ mod tests {
             let mut incremented = Vec::new();
             for _ in 0..60 {
                 let before = oslo.watch(0);
-                let count = [1, 1, 2 * MAX_SUSPECTS][random.usize(..3)];
+                let count = if random.u8(..12) == 0 { 2 * MAX_LONG_SUSPECTS } else { 1 };
                 let action = random.u8(..12);
                 for name in std::iter::repeat_with(|| random.u16(..1_500).to_be_bytes()).take(count) {
                     match action {

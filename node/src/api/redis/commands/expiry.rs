@@ -99,8 +99,10 @@ impl Call<'_> {
     /// Sets the expiry of a key, or removes it with [`NEVER`]. If the time has passed, the key is
     /// removed at once.
     pub(super) fn expire(&mut self, key: &[u8], expires_at: u64) {
-        // A node that cannot reset a counter yet hides it by the deadline.
-        if expires_at <= self.db.keys.now() && !self.db.would_reset(key, &Effect::Delete) {
+        // A node that cannot reset a counter yet, or cannot tell at once, hides it by the deadline.
+        let may_reset =
+            || self.db.keys.search_in_steps(|| self.db.would_reset(key, &Effect::Delete)) == Some(false);
+        if expires_at <= self.db.keys.now() && may_reset() {
             self.delete(key);
             return;
         }
