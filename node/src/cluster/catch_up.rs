@@ -80,6 +80,9 @@ impl Cluster {
                 }
             }
         }
+        if !self.is_older_copy(keys) {
+            keys.resume_evictions();
+        }
         self.record_writers(keys);
         self.record_members(keys);
         self.record_fork(keys);

@@ -39,7 +39,9 @@ use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, r
 
 use self::chunks::{Chunks, Written};
 use self::deadline::Deadline;
-pub(crate) use self::deadline::{begin, begin_without_expiry, expire, expire_for_eviction, repeat_expiry};
+pub(crate) use self::deadline::{
+    EVICTED_AT, begin, begin_without_expiry, expire, expire_for_eviction, repeat_expiry,
+};
 use self::decimal::{float, integer, is_fine, text_of};
 use self::hyperloglog::Register;
 pub(crate) use self::item::Item;

@@ -10,8 +10,9 @@ use rejoin::codec::Packed;
 
 use super::accesses::Accesses;
 use super::database::{Database, selectable};
-use super::entry::{Blob, Entry, NEVER, expire_for_eviction};
+use super::entry::{Blob, EVICTED_AT, Entry, NEVER, expire_for_eviction};
 use super::expiry::{Index, Slot, TOMBSTONE, deadline_in};
+use super::lazy_free::Removal;
 use super::murmur::murmur;
 use super::scan::draws;
 use super::{Keyspace, after};
@@ -182,6 +183,14 @@ impl Keyspace {
                 self.notify(b'e', "evicted", key);
             }
         }
+    }
+
+    /// Continues the evictions that a crash has interrupted. Their members would show in a value that another node
+    /// creates concurrently.
+    pub(crate) fn resume_evictions(&mut self) {
+        let first = (EVICTED_AT, Blob::EMPTY);
+        let evicted = self.indexes.iter().flat_map(|index| index.due(Bound::Included(&first), EVICTED_AT));
+        self.hidden.extend(evicted.map(|(_, key)| (key.clone(), Removal::default())));
     }
 }
 

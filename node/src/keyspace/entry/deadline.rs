@@ -27,6 +27,8 @@ const BIRTH: u64 = 0;
 const REPEATED: u64 = 1 << 48;
 /// The bit that marks the eviction of a large value.
 const EVICTED: u64 = 1 << 49;
+/// The expiry of such a value. It has passed on all clocks, so no node can read or prolong the rest.
+pub(crate) const EVICTED_AT: u64 = 1;
 
 element! {
     /// An expiry that was set without a text, as by `EXPIRE`.
@@ -79,11 +81,13 @@ impl<'a> View<'a> {
             }
         });
         let birth = birth.max(self.implicit_birth());
+        if evicted >= Some(began) && evicted > birth {
+            return EVICTED_AT;
+        }
         // The expiry of a SET is only left as a repetition once its text is continued.
         let applies = |seen: u64| seen == began && Some(seen) >= birth || self.last_set_at() > 0;
         let repeated = repeated.filter(|(seen, _)| applies(*seen)).map(|(_, at)| at);
-        let current = evicted.filter(|at| *at >= began).or(set.filter(|at| *at > began));
-        let deadline = current.or(set.max(repeated)).unwrap_or(text);
+        let deadline = set.filter(|at| *at > began).or(set.max(repeated)).unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
         if deadline == NEVER || birth >= Some(deadline) { NEVER } else { deadline }
     }

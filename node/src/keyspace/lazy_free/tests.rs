@@ -728,7 +728,8 @@ fn no_concurrent_expiry_shows_a_part_of_an_evicted_key() {
     full.expire(KEY, full.now + 60_000);
     for expires_at in [full.now + 90_000, NEVER] {
         let [mut here, mut there] = [keyspace(), keyspace()];
-        [here.now, there.now] = [full.now + 1; 2];
+        // The other clock is slow.
+        [here.now, there.now] = [full.now + 300, full.now];
         [&mut here, &mut there].into_iter().for_each(|keys| merge(keys, &full));
         let mut apart = keyspace();
         merge(&mut apart, &full);
@@ -747,4 +748,19 @@ fn no_concurrent_expiry_shows_a_part_of_an_evicted_key() {
         merge(&mut there, &apart);
         assert_eq!((there.members_of(KEY), there.expires_at(KEY)), (1, Some(expires_at)));
     }
+}
+
+#[test]
+fn an_eviction_goes_on_after_a_crash() {
+    let [mut before, mut here, mut there] = [(); 3].map(|()| keyspace());
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = before.add_members(KEY, &[&n.to_be_bytes()]));
+    before.evict(KEY);
+    assert!(!before.remove_some(&KEY.into()));
+    here.load(0, Replica::over(before.all[0].state().clone()));
+    here.resume_evictions();
+    there.now = before.now + 1;
+    there.add_members(KEY, &[b"new"]).unwrap();
+    merge(&mut here, &there);
+    while !here.remove_some(&KEY.into()) {}
+    assert_eq!((here.members_of(KEY), here.expires_at(KEY)), (1, Some(NEVER)));
 }
