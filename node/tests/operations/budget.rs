@@ -9,10 +9,13 @@ use crate::nodes::{run, until};
 
 /// Starts a node with a limit of 100 MiB. Also returns its Redis port, and a client.
 fn limited(data: &Data) -> (Node, u16, Redis) {
+    limited_with(data, &[])
+}
+
+fn limited_with(data: &Data, options: &[&str]) -> (Node, u16, Redis) {
     let [port, redis] = free_ports();
-    let node =
-        start(data, port, &["--memory", "100M", "--durability", "none", "--redis", &redis.to_string()]);
-    (node, redis, Redis::connect(redis))
+    let usual = ["--memory", "100M", "--durability", "none", "--redis", &redis.to_string()];
+    (start(data, port, &[&usual, options].concat()), redis, Redis::connect(redis))
 }
 
 /// Returns the most memory that a node has taken, in MiB.
@@ -251,7 +254,8 @@ fn a_script_is_not_stopped_for_memory_that_it_has_freed_again() {
 #[test]
 fn a_script_that_has_removed_jobs_is_not_stopped_before_it_has_pushed_them() {
     let data = Data::new("moving-script");
-    let (node, _, mut client) = limited(&data);
+    // Without optimisation, the second script can take longer than the default timeout.
+    let (node, _, mut client) = limited_with(&data, &["--script-timeout", "20000"]);
     let job = "x".repeat(10_000);
     client.ask("CONFIG SET maxmemory 160mb");
     (0..3_500).for_each(|n| assert_eq!(client.ask(&format!("ZADD delayed 1 {n}{job}")), ":1"));
