@@ -25,6 +25,7 @@
 //! parts        the messages of a large snapshot, with their checksums
 //! fragments    deltas that take several messages
 //! gap          withholds the deltas that follow a lost one
+//! reservation  gives a slow snapshot its turn
 //! sweep        removes unfinished snapshots from a full stream
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
@@ -39,6 +40,7 @@ pub(crate) mod local;
 pub(crate) mod nats;
 mod opening;
 mod parts;
+mod reservation;
 pub(crate) mod shard_cache;
 pub(crate) mod shard_sync;
 #[cfg(any(test, feature = "demo"))]

@@ -115,7 +115,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 16: the parts of a live writer are removed", "breaker.rs", "time + UPLOAD_TIMEOUT", "0"),
     ("rule 16: the parts of a loser stay", "breaker.rs", "replaced_pointer(snapshot) < latest", "false"),
     ("rule 16: a full stream is not swept", "shard_sync.rs", "breaker.refused.notify_one()", "()"),
-    ("rule 16: parts are not counted", "shard_sync.rs", "!= pointer.parts() as usize", "== usize::MAX"),
+    ("rule 16: parts are not counted", "shard_sync.rs", "== pointer.parts() as usize", "!= usize::MAX"),
     ("rule 17: deltas are applied after a gap", "shard_sync.rs", "replica.has(&after)", "true"),
     (
         "rule 17: a snapshot covers withheld deltas",
@@ -132,6 +132,9 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ),
     ("rule 17: withheld deltas are not read again", "gap.rs", "self.missing.intersects(held)", "false"),
     ("rule 17: a lost write is never given up", "gap.rs", "since.elapsed() >= self.timeout", "false"),
+    ("rule 18: reservations are ignored", "shard_sync.rs", "!self.known.covers(events)", "false"),
+    ("rule 18: a reservation never expires", "reservation.rs", "time.abs_diff(now) < LEASE", "true"),
+    ("rule 18: a failing snapshot stays reserved", "shard_sync.rs", "reservation.cancel()", "()"),
     (
         "the breaker never opens",
         "breaker.rs",

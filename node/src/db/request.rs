@@ -225,6 +225,8 @@ impl Db {
                 self.defer(ticket, request, key);
                 return Ok(Progress::Waiting);
             }
+            // A hold that has ended in time leaves the whole timeout to the next one.
+            request.held_until.take_if(|deadline| self.cluster.uptime() < *deadline);
             self.keys.allow_parts();
             let has_written = operation.run(self, &request.shards);
             self.keys.end_request();
@@ -467,6 +469,21 @@ mod tests {
             write.would_reset = !catches_up;
             assert_eq!(resume(&mut db, HOLD_TIMEOUT, &mut request, &mut write), outcome);
             assert_eq!(write.has_run, catches_up);
+        }
+    }
+
+    #[test]
+    fn a_short_hold_does_not_shorten_the_next_one_of_its_connection() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut held_until = None;
+        for uptime in [0, HOLD_TIMEOUT] {
+            db.tick(db.keys.now(), [uptime; 2]);
+            let mut request = Request { held_until, ..Request::new([0][..].into(), Consistency::One, 1_000) };
+            let mut write = Write { would_reset: true, ..Write::default() };
+            assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut write), Ok(Progress::Waiting));
+            write.would_reset = false;
+            assert_eq!(resume(&mut db, uptime + 100, &mut request, &mut write), Ok(Progress::Done));
+            held_until = request.held_until;
         }
     }
 

@@ -164,7 +164,7 @@ impl<S: Stream> Session<S> {
     }
 
     /// Returns a time that JetStream has reached. The clock of this node may be far ahead of it.
-    fn now(&self) -> u64 {
+    pub(super) fn now(&self) -> u64 {
         let (time, since) = self.clock.get();
         time.saturating_add(since.elapsed().as_millis() as u64)
     }

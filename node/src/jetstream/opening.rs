@@ -256,8 +256,10 @@ impl Memory<'_> {
 
     /// Returns the shard to close next. There is none while the disk fails.
     fn victim(&self) -> Option<usize> {
+        let removing = self.keys.shards_with_removals()?;
         let may_close = |(shard, loaded): &(usize, &Loaded)| {
-            let is_free = Arc::strong_count(&self.cache.all[*shard].holders) == 1 && !self.keys.is_removing();
+            let is_free =
+                Arc::strong_count(&self.cache.all[*shard].holders) == 1 && !removing.contains(shard);
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
             is_free
                 && !is_stuck

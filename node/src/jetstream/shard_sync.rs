@@ -32,6 +32,7 @@ use super::fragments::{Reassembly, split};
 use super::gap::{Gap, Published};
 use super::local::{Content, Deltas, Local, Report, Snapshot, collect_deltas, deltas_since, has};
 use super::parts::{append_parts, read_part};
+use super::reservation::{Queue, Reservation};
 use super::stream::{
     Delivery, MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream,
     StreamError, Subject, new_snapshot_id,
@@ -58,6 +59,8 @@ const QUEUEING: Duration = Duration::from_secs(5);
 /// The wait for a repair that this node has requested, and the time between two reads of the stream meanwhile.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(2);
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between two reads of the stream while a snapshot waits for its turn.
+const TURN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The pause after an audit that has found a damaged snapshot, as a multiple of its duration. Each reads the whole tail.
 const DAMAGE_PAUSE_FACTOR: u32 = 50;
@@ -75,7 +78,14 @@ pub(crate) async fn keep<S: Stream>(
         let state = states.borrow_and_update().clone();
         let work = async {
             match state {
-                Some(Ok(session)) => keep_in(&session, shard, local, breaker, &mut wake).await,
+                Some(Ok(session)) => {
+                    let reservation = Reservation::default();
+                    tokio::select! {
+                        biased;
+                        () = keep_in(&session, shard, local, breaker, &reservation, &mut wake) => {}
+                        _ = reservation.renew(&session, shard) => {}
+                    }
+                }
                 Some(Err(problem)) => local.report(Report::Failed(problem)).await,
                 None => {}
             }
@@ -96,6 +106,7 @@ async fn keep_in<S: Stream>(
     shard: usize,
     local: &impl Local,
     breaker: &Breaker<S>,
+    reservation: &Reservation,
     wake: &mut watch::Receiver<u64>,
 ) {
     let (mut pause, mut next) = (FIRST_PAUSE, None);
@@ -110,10 +121,18 @@ async fn keep_in<S: Stream>(
             let delivered = session.stream.subscribe(shard).await?;
             sync.audit(wake).await?;
             pause = FIRST_PAUSE;
+            reservation.update(sync.known.difference(&sync.held), session.now());
+            while reservation.is_pending() && sync.must_yield() {
+                sleep(TURN_POLL_INTERVAL).await;
+                let question = *wake.borrow_and_update();
+                sync.answer(question).await?;
+            }
             next = Some(sync.follow(delivered, wake, breaker.times.audit).await?);
             Ok(())
         };
         if let Err(problem) = round.await {
+            // A snapshot that keeps failing must not hold up the others.
+            reservation.cancel();
             breaker.probe_now.notify_one();
             if let StreamError::Client(_) = problem {
                 breaker.refused.notify_one();
@@ -234,6 +253,7 @@ struct ShardSync<'a, S, L> {
     /// The sequence numbers of own deltas, until the subscription has returned them.
     own: BTreeSet<u64>,
     fragments: Reassembly,
+    reservations: Queue,
     /// The number of the last question that was answered.
     answered: u64,
 }
@@ -263,6 +283,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             tail: 0,
             own: BTreeSet::new(),
             fragments: Reassembly::default(),
+            reservations: Queue::default(),
             answered: 0,
         };
         sync.read_pointer().await?;
@@ -291,6 +312,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             self.catch_up(Pace::Quick).await?;
         }
         self.purge(Pace::Quick).await?;
+        if self.must_yield() {
+            return self.publish().await.map(drop);
+        }
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
         if self.is_snapshot_due(1.0)
             || self.is_idle && self.tail > 0 && !self.gap.is_open()
@@ -368,7 +392,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 return Ok(false);
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
-            if self.is_writer && self.is_snapshot_due(max_wait) {
+            if self.is_writer && self.is_snapshot_due(max_wait) && !self.must_yield() {
                 due.notify_one();
             }
         }
@@ -384,6 +408,12 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             |pointer: &Pointer| self.tail as f64 > pointer.size.max(MIN_TAIL_BYTES) as f64 * max_wait;
         // Behind a gap, a snapshot would not shorten the tail.
         self.pointer.as_ref().is_none_or(|pointer| is_long(pointer) && !self.gap.is_open())
+    }
+
+    /// Returns true if the next snapshot is reserved for events that the copy lacks (rule 18). The repair of a damaged one does not wait.
+    fn must_yield(&self) -> bool {
+        let reserved = self.reservations.first(&self.held, self.session.now());
+        self.pointer.is_some() && reserved.is_some_and(|events| !self.known.covers(events))
     }
 
     async fn answer(&mut self, question: u64) -> Result {
@@ -480,6 +510,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             if payload.is_empty() {
                 self.gap.request = sequence;
             } else if !self.own.remove(&sequence)
+                && !self.reservations.push(&payload)
                 && let Some(payload) = self.fragments.push(sequence, payload, self.latest)
             {
                 match Published::decode(&payload) {
@@ -708,21 +739,22 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         let covers =
             if self.gap.is_open() { self.pointer.as_ref().map_or(0, |it| it.covers) } else { covers };
         let pointer = Pointer { covers, version, snapshot, size, inline, earlier };
-        // The stream may have gone back, or another node may have taken this one for dead.
-        if has_parts && stream.count_parts(shard, snapshot).await? != pointer.parts() as usize {
-            return Err(StreamError::LostSnapshot(shard));
-        }
+        // The stream may have gone back, or another node may have won, or taken this one for dead.
+        let is_whole = !has_parts || stream.count_parts(shard, snapshot).await? == pointer.parts() as usize;
         // Rule 7: a snapshot that another node has written meanwhile may have other events.
-        if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && has_parts {
+        let has_won = is_whole && stream.replace_pointer(shard, self.latest, pointer.encode()).await?;
+        if !has_won && has_parts {
             stream.remove_parts(shard, snapshot).await?;
         }
         let before = self.latest;
         self.read_pointer().await?;
         // Without an error and its pause, this node would write snapshots as fast as it can.
-        if self.latest == before || self.pointer.is_none() {
+        if self.latest <= before || self.pointer.is_none() {
             return Err(StreamError::LostSnapshot(shard));
         }
-        self.local.saved(size);
+        if has_won {
+            self.local.saved(size);
+        }
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 
 mod damage;
 mod gaps;
+mod reservations;
 mod store;
 
 use std::rc::Rc;

@@ -61,7 +61,7 @@ const STREAM_WEIGHT: usize = 8;
 const PAGE_NAME_BYTES: usize = 16;
 /// The weight up to which a request removes a key at once, however many others it has removed. Hiding it would take as long.
 const MAX_UNHIDDEN_WEIGHT: usize = 16;
-/// The number of hidden keys that stand for all in an estimate of their size.
+/// The number of hidden keys that are visited to estimate their size, or to find their shards.
 const MAX_MEASURED_KEYS: usize = 256;
 /// The maximum number of parts of one key in an iteration, while other nodes add members to it.
 const MAX_PARTS: usize = 16;
@@ -216,6 +216,12 @@ impl Keyspace {
     /// Returns the keys whose members are being removed.
     pub(super) fn removed_keys(&self) -> impl Iterator<Item = &Blob> {
         self.hidden.keys().chain(self.overwritten.keys()).chain(self.trims.keys())
+    }
+
+    /// Returns the shards of these keys; `None` during a flush, and if there are too many keys to visit.
+    pub(crate) fn shards_with_removals(&self) -> Option<BTreeSet<usize>> {
+        let is_known = self.flushes.is_empty() && self.removed_keys().nth(MAX_MEASURED_KEYS).is_none();
+        is_known.then(|| self.removed_keys().map(|key| self.of(key)).collect())
     }
 
     /// Estimates the total size of the values that are being removed; `None` during a flush.

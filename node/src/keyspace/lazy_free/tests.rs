@@ -664,6 +664,16 @@ fn strong_keys_purge_a_paged_string_without_hiding_it() {
 }
 
 #[test]
+fn a_removal_keeps_only_its_own_shard_open() {
+    let mut keys = Keyspace::new(Sharding::SIXTEEN);
+    (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]));
+    keys.hide(KEY);
+    assert_eq!(keys.shards_with_removals(), Some([keys.of(KEY)].into()));
+    while !keys.remove_some(&KEY.into()) {}
+    assert_eq!(keys.shards_with_removals(), Some([].into()));
+}
+
+#[test]
 fn a_single_counter_is_deleted_at_once() {
     let mut keys = keyspace();
     (0..25_000).for_each(|_| _ = keys.increment(KEY, 1).unwrap());
