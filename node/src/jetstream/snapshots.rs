@@ -1,16 +1,17 @@
 //! The snapshots of keys. A snapshot is a row of [slices](crate::keyspace::slices), each after its length. The event loop
-//! writes or stages one of them at a time, and only a [`Buffer`] lies between it and the stream.
+//! writes or stages a few of them at a time, and only a [`Buffer`] lies between it and the stream.
 
 use std::time::Duration;
 
 use futures_util::stream::try_unfold;
 use rejoin::{Causal, Replica, Version};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::buffer::Buffer;
 use super::local::{Content, Local, Snapshot, deltas_since, has, join_at_once};
 use super::stream::{Result, StreamError};
 use crate::keyspace::entry::Keys;
+use crate::keyspace::slices::SHARD_SLICE_BYTES;
 
 /// The pause while a copy has other work.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -18,6 +19,42 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_WHOLE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// The bytes of the length of a slice.
 const PREFIX_BYTES: usize = size_of::<u32>();
+
+/// The duration of a step in the event loop, with the wait for it, that adds a slice to the next step.
+const WAIT_PER_SLICE: Duration = Duration::from_millis(10);
+const MAX_STEP_BYTES: usize = 8 * SHARD_SLICE_BYTES;
+
+/// Returns the size beyond which a step takes no further slice, given when the last one was requested. An iteration has
+/// one step, so with single slices a snapshot would starve behind long commands.
+fn step_bytes(requested_at: Instant) -> usize {
+    let slices = requested_at.elapsed().div_duration_f64(WAIT_PER_SLICE) as usize;
+    slices.saturating_mul(SHARD_SLICE_BYTES).min(MAX_STEP_BYTES)
+}
+
+/// Returns one slice or more; `None` if the snapshot was given up.
+fn next_slices(
+    replica: &mut Replica<Keys>,
+    snapshot: &mut rejoin::sync::Snapshot,
+    max: usize,
+) -> Option<Vec<u8>> {
+    let mut bytes = with_length(&replica.next_slice(snapshot)?);
+    while bytes.len() < max && !snapshot.is_done() {
+        bytes.append(&mut with_length(&replica.next_slice(snapshot)?));
+    }
+    Some(bytes)
+}
+
+/// Returns one slice or more, and none at the end.
+async fn read_slices(bytes: &mut Buffer<'_>, max: usize) -> Result<Vec<Vec<u8>>> {
+    let (mut slices, mut len) = (Vec::new(), 0);
+    while len < max.max(1)
+        && let Some(slice) = read_slice(bytes).await?
+    {
+        len += PREFIX_BYTES + slice.len();
+        slices.push(slice);
+    }
+    Ok(slices)
+}
 
 /// Returns `None` at the end, and if the slice is cut off.
 async fn read_slice(bytes: &mut Buffer<'_>) -> Result<Option<Vec<u8>>> {
@@ -54,13 +91,14 @@ impl Content for Keys {
                 None => sleep(POLL_INTERVAL).await,
             }
         };
-        let slices = try_unfold(snapshot, move |mut snapshot| async move {
+        let slices = try_unfold((snapshot, 0), move |(mut snapshot, max)| async move {
             if snapshot.is_done() {
                 return Ok(None);
             }
-            let (slice, snapshot) =
-                local.merge(|replica| (replica.next_slice(&mut snapshot), snapshot)).await?;
-            Ok(Some((with_length(&slice.ok_or(StreamError::Interrupted)?), snapshot)))
+            let requested_at = Instant::now();
+            let (bytes, snapshot) =
+                local.merge(move |replica| (next_slices(replica, &mut snapshot, max), snapshot)).await?;
+            Ok(Some((bytes.ok_or(StreamError::Interrupted)?, (snapshot, step_bytes(requested_at)))))
         });
         Ok(Snapshot { bytes: Buffer::new(slices), version, deltas })
     }
@@ -80,17 +118,25 @@ impl Content for Keys {
                 return Ok(true);
             }
         };
-        while !join.is_over()
-            && let Some(slice) = read_slice(&mut bytes).await?
-        {
-            let version = version.clone();
+        let mut max = 0;
+        while !join.is_over() {
+            let slices = read_slices(&mut bytes, max).await?;
+            if slices.is_empty() {
+                break;
+            }
+            let (version, requested_at) = (version.clone(), Instant::now());
             // A snapshot with another version must be dropped before the copy joins it.
             let add = move |replica: &mut Replica<Keys>| {
-                replica.join_slice(&mut join, &slice).ok()?;
-                join.version().is_none_or(|found| *found == version).then_some(join)
+                for slice in slices {
+                    replica.join_slice(&mut join, &slice).ok()?;
+                    if join.version().is_some_and(|found| *found != version) {
+                        return None;
+                    }
+                }
+                Some(join)
             };
             let Some(continued) = local.merge(add).await? else { return Ok(false) };
-            join = continued;
+            (join, max) = (continued, step_bytes(requested_at));
         }
         if join.version().is_none() && !join.is_over() {
             return Ok(false);
@@ -103,5 +149,62 @@ impl Content for Keys {
                 false => sleep(POLL_INTERVAL).await,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream::iter;
+
+    use super::*;
+    use crate::jetstream::local::Report;
+    use crate::jetstream::simulated::{Node, Servers, Shard, run};
+    use crate::keyspace::sharding::Sharding;
+
+    const ITERATION: Duration = Duration::from_millis(200);
+
+    /// A copy in an event loop with long commands.
+    struct Busy<'a>(&'a Shard);
+
+    impl Local for Busy<'_> {
+        type Data = Keys;
+
+        async fn merge<R: Send + 'static>(
+            &self,
+            merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+        ) -> Result<R> {
+            sleep(ITERATION).await;
+            self.0.merge(merge).await
+        }
+
+        async fn stored<R: Send + 'static>(
+            &self,
+            read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+        ) -> Result<R> {
+            self.merge(read).await
+        }
+
+        async fn report(&self, _: Report) {}
+    }
+
+    #[test]
+    fn a_snapshot_takes_longer_steps_behind_long_commands() {
+        run(1, async {
+            let [oslo, lima] = [(); 2].map(|()| Node::start(&Servers::new(), Sharding::SIXTEEN).open(0));
+            (0..500).for_each(|n| _ = oslo.write(&n.to_string(), &[b'x'; 100]));
+            let (writer, begun) = (Busy(&oslo), Instant::now());
+            let Snapshot { mut bytes, version, .. } = Keys::snapshot(&writer, Version::new()).await.unwrap();
+            bytes.fill().await.unwrap();
+            let (slices, written_at) = ((bytes.len() / SHARD_SLICE_BYTES) as u32, Instant::now());
+            let bytes = Buffer::new(iter([Ok(bytes.take(usize::MAX))]));
+            assert_eq!(Keys::join(&Busy(&lima), bytes, &version).await, Ok(true));
+            assert!(lima.replica.borrow().state() == oslo.replica.borrow().state());
+            for time in [written_at - begun, written_at.elapsed()] {
+                assert!(
+                    (slices / 12..slices / 4).contains(&(time.div_duration_f64(ITERATION) as u32)),
+                    "{time:?}"
+                );
+            }
+        });
     }
 }
