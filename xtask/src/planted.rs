@@ -74,8 +74,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 10: an acknowledgement at the cursor is ignored",
         "shard_sync.rs",
-        "sequence <= self.cursor",
-        "false",
+        "if sequence <= self.cursor",
+        "if false",
     ),
     (
         "rule 11: a node stays with a deleted stream",
@@ -108,7 +108,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "false",
     ),
     ("rule 14: a void delta counts", "fragments.rs", "(first..sequence).contains(&pointer)", "false"),
-    ("rule 14: the tail is older than the pointer", "shard_sync.rs", "!self.fragments.is_empty()", "false"),
+    ("rule 14: the tail is older than the pointer", "shard_sync.rs", "!sync.fragments.is_empty()", "false"),
     ("rule 15: any copy replaces a damaged snapshot", "shard_sync.rs", "!self.damaged.is_empty()", "false"),
     ("rule 15: any copy replaces garbage", "breaker.rs", "|pointer| pointer.version", "|_| Version::new()"),
     ("rule 16: a writer's earlier parts stay", "breaker.rs", "is_written_by(snapshot, writer)", "false"),
@@ -134,6 +134,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 17: a lost write is never given up", "gap.rs", "since.elapsed() >= self.timeout", "false"),
     ("rule 18: reservations are ignored", "shard_sync.rs", "!self.known.covers(events)", "false"),
     ("rule 18: a reservation never expires", "reservation.rs", "time.abs_diff(now) < LEASE", "true"),
+    ("rule 18: a node that hangs renews", "reservation.rs", "local.stored(|_| ()).await.is_ok()", "true"),
     ("rule 18: a failing snapshot stays reserved", "shard_sync.rs", "reservation.cancel()", "()"),
     (
         "the breaker never opens",

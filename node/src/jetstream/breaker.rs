@@ -110,7 +110,10 @@ impl<S: Stream> Breaker<S> {
     /// Returns once a probe fails, or shows that the stream may have lost messages.
     async fn watch(&self, session: &Session<S>, mut before: Info) {
         loop {
-            session.observe(before.time);
+            // The clock of this node drifts, so each new message sets the time, also back.
+            if before.time > session.clock.get().0 {
+                session.clock.set((before.time, Instant::now()));
+            }
             session.last.set(before.last);
             sleep(FIRST_PAUSE).await;
             _ = timeout(jittered(self.times.probe), self.probe_now.notified()).await;
@@ -157,10 +160,6 @@ impl<S: Stream> Session<S> {
     /// Returns a session for a part of the stream, with the same clock.
     pub(crate) fn narrowed(&self, stream: S) -> Self {
         Session { clock: self.clock.clone(), ..Session::new(stream, self.sync, self.repairs.clone()) }
-    }
-
-    fn observe(&self, time: u64) {
-        self.clock.set((time.max(self.now()), Instant::now()));
     }
 
     /// Returns a time that JetStream has reached. The clock of this node may be far ahead of it.

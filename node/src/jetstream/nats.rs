@@ -41,6 +41,7 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use self::documents::DOCUMENTS;
 use self::window::Window;
@@ -90,6 +91,7 @@ pub(crate) struct Nats {
     uploads: Rc<Window>,
     downloads: Rc<Window>,
     ack_timeout: Rc<Cell<Duration>>,
+    has_warned: Cell<bool>,
     pub(crate) sharding: Sharding,
 }
 
@@ -152,7 +154,17 @@ impl Nats {
             if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
         let [uploads, downloads] = [(); 2].map(|()| Window::new(MAX_TRANSFERS).into());
         let (ack_timeout, sharding) = (Rc::new(FIRST_ACK_TIMEOUT.into()), Sharding::IN_ENGINE);
-        Ok(Nats { client, context, events, advice, uploads, downloads, ack_timeout, sharding })
+        Ok(Nats {
+            client,
+            context,
+            events,
+            advice,
+            uploads,
+            downloads,
+            ack_timeout,
+            has_warned: false.into(),
+            sharding,
+        })
     }
 
     /// Returns the number of shards of the store in JetStream, if there is one.
@@ -245,6 +257,11 @@ impl JetStream for Nats {
             self.checked(0).await?;
         }
         let stream = self.checked(number).await?;
+        let version = self.client.server_info().version;
+        let is_old = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).lt([2, 9, 21]);
+        if is_old && !self.has_warned.replace(true) {
+            warn!(%version, "upgrade NATS: before 2.9.21 it miscounts purged messages, and refuses writes as if it were full");
+        }
         Ok(Log {
             client: self.client.clone(),
             context: self.context.clone(),

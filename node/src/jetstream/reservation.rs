@@ -17,15 +17,16 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::breaker::Session;
+use super::local::Local;
 use super::stream::{Stream, Subject};
 
 /// The time for which a message reserves, in milliseconds, and the time between two of them.
 pub(super) const LEASE: u64 = 10_000;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The position in the queue: the time of the first message, and a random number. All times are those of JetStream.
+/// The position in the queue: a number above all that the node has seen, as in Lamport's bakery, and a random one.
 type Rank = (u64, u64);
-/// A rank, the time of the message, and the events that the stream lacks.
+/// A rank, JetStream's time of the message, and the events that the stream lacks.
 type Message = (Rank, u64, Version);
 
 /// The reservation of this node for a shard, if it has one.
@@ -34,9 +35,9 @@ pub(super) struct Reservation(watch::Sender<Option<(Rank, Version)>>);
 
 impl Reservation {
     /// Reserves for the events that an audit has left unpublished. An earlier reservation stays until its own are published.
-    pub(super) fn update(&self, unpublished: Version, now: u64) {
+    pub(super) fn update(&self, unpublished: Version, queue: &Queue) {
         if !self.0.borrow().as_ref().is_some_and(|(_, events)| events.intersects(&unpublished)) {
-            self.0.send_replace((!unpublished.is_empty()).then(|| ((now, fastrand::u64(..)), unpublished)));
+            self.0.send_replace((!unpublished.is_empty()).then(|| (queue.next_rank(), unpublished)));
         }
     }
 
@@ -49,16 +50,19 @@ impl Reservation {
     }
 
     /// Appends the messages, also between two rounds of the sync task.
-    pub(super) async fn renew(&self, session: &Session<impl Stream>, shard: usize) -> ! {
+    pub(super) async fn renew(&self, session: &Session<impl Stream>, shard: usize, local: &impl Local) -> ! {
         let mut changes = self.0.subscribe();
         loop {
             let Some((rank, events)) = changes.borrow_and_update().clone() else {
                 _ = changes.changed().await;
                 continue;
             };
-            let message: Message = (rank, session.now(), events);
-            // The sync task meets the same failures, and reports them.
-            _ = session.stream.append(shard, Subject::Delta, message.encode()).await;
+            // A node whose event loop or disk hangs must lose its turn.
+            if local.stored(|_| ()).await.is_ok() {
+                let message: Message = (rank, session.now(), events);
+                // The sync task meets the same failures, and reports them.
+                _ = session.stream.append(shard, Subject::Delta, message.encode()).await;
+            }
             _ = timeout(RENEWAL_INTERVAL, changes.changed()).await;
         }
     }
@@ -72,6 +76,10 @@ impl Queue {
     /// Takes the next message. Returns false if it is no reservation.
     pub(super) fn push(&mut self, message: &[u8]) -> bool {
         Message::decode(message).map(|(rank, time, events)| self.0.insert(rank, (time, events))).is_ok()
+    }
+
+    fn next_rank(&self) -> Rank {
+        (self.0.last_key_value().map_or(0, |((last, _), _)| last.saturating_add(1)), fastrand::u64(..))
     }
 
     /// Returns the events of the first reservation that has neither expired nor been fulfilled.

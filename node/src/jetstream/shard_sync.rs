@@ -45,7 +45,7 @@ pub(crate) const MIN_TAIL_BYTES: u64 = 256 << 10;
 const MESSAGE: u64 = 1 << 10;
 /// The maximum number of messages that are applied together.
 const MAX_BATCH_MESSAGES: usize = 128;
-/// The size at which a batch of deltas is applied, in bytes.
+/// The [`cost`] at which a batch of deltas is applied.
 const MAX_BATCH_BYTES: usize = 128 << 10;
 /// A delta takes as many events again for each such time that the one before has needed. Distant servers would otherwise
 /// fall behind the writers.
@@ -83,7 +83,7 @@ pub(crate) async fn keep<S: Stream>(
                     tokio::select! {
                         biased;
                         () = keep_in(&session, shard, local, breaker, &reservation, &mut wake) => {}
-                        _ = reservation.renew(&session, shard) => {}
+                        _ = reservation.renew(&session, shard, local) => {}
                     }
                 }
                 Some(Err(problem)) => local.report(Report::Failed(problem)).await,
@@ -121,7 +121,7 @@ async fn keep_in<S: Stream>(
             let delivered = session.stream.subscribe(shard).await?;
             sync.audit(wake).await?;
             pause = FIRST_PAUSE;
-            reservation.update(sync.known.difference(&sync.held), session.now());
+            reservation.update(sync.known.difference(&sync.held), &sync.reservations);
             while reservation.is_pending() && sync.must_yield() {
                 sleep(TURN_POLL_INTERVAL).await;
                 let question = *wake.borrow_and_update();
@@ -220,6 +220,11 @@ pub(crate) async fn is_intact<D: Content>(
     })
 }
 
+/// Returns the time to apply a delta, in bytes of small writes. Large values are only copied.
+fn cost(bytes: usize, events: &Version) -> usize {
+    (bytes as u128 / 32 + events.dot_count() * 64).min(bytes as u128) as usize
+}
+
 /// The knowledge about a shard in the stream, for one round.
 struct ShardSync<'a, S, L> {
     session: &'a Session<S>,
@@ -308,11 +313,15 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             self.catch_up(Pace::Quick).await?;
         }
         // Rule 14: the rest of a delta may lie between the end of the tail and a pointer that was read later.
-        while !self.fragments.is_empty() && std::mem::replace(&mut before, self.latest) != self.latest {
+        let mut is_tail_stale = |sync: &Self| {
+            !sync.fragments.is_empty() && std::mem::replace(&mut before, sync.latest) != sync.latest
+        };
+        if is_tail_stale(self) {
             self.catch_up(Pace::Quick).await?;
         }
         self.purge(Pace::Quick).await?;
-        if self.must_yield() {
+        // Pointers may come faster than this node reads. It has lost against them then.
+        if is_tail_stale(self) || self.must_yield() {
             return self.publish().await.map(drop);
         }
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
@@ -446,7 +455,13 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Reads everything after the cursor.
     async fn catch_up(&mut self, pace: Pace) -> Result {
         let (mut batches, before) = (self.session.stream.deltas(self.shard, self.cursor, pace), self.latest);
+        let mut is_covered = false;
         while let Some(mut messages) = batches.try_next().await? {
+            // With a new snapshot for each batch, a slow reader would fall further behind each time.
+            is_covered = messages.last().is_some_and(|last| last.sequence <= self.cursor);
+            if is_covered {
+                continue;
+            }
             // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
             // is joined first, or clients would see writes without those that they depend on.
             self.read_pointer().await?;
@@ -457,6 +472,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             for _ in 0..self.apply(messages).await? {
                 self.local.report(Report::Skipped).await;
             }
+        }
+        if is_covered {
+            self.read_pointer().await?;
         }
         // The earlier pointer was there before the deltas were read, so none before it is left.
         self.cursor = self.cursor.max(before);
@@ -521,8 +539,8 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                         self.held.union(delta.events());
                     }
                     Some(published) => {
+                        bytes += cost(payload.len(), published.delta.events());
                         deltas.push((sequence, published));
-                        bytes += payload.len();
                     }
                     None => skipped += 1,
                 }

@@ -188,6 +188,11 @@ impl State {
     }
 
     #[cfg(test)]
+    pub(super) fn slow_clock(&mut self, by: Duration) {
+        self.begun += by;
+    }
+
+    #[cfg(test)]
     pub(super) fn delete_streams(&mut self) {
         self.epoch += 1;
         self.heads.clear();

@@ -157,47 +157,23 @@ mod tests {
     use futures_util::stream::iter;
 
     use super::*;
-    use crate::jetstream::local::Report;
-    use crate::jetstream::simulated::{Node, Servers, Shard, run};
+    use crate::jetstream::simulated::{Node, Servers, run};
     use crate::keyspace::sharding::Sharding;
 
     const ITERATION: Duration = Duration::from_millis(200);
-
-    /// A copy in an event loop with long commands.
-    struct Busy<'a>(&'a Shard);
-
-    impl Local for Busy<'_> {
-        type Data = Keys;
-
-        async fn merge<R: Send + 'static>(
-            &self,
-            merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
-        ) -> Result<R> {
-            sleep(ITERATION).await;
-            self.0.merge(merge).await
-        }
-
-        async fn stored<R: Send + 'static>(
-            &self,
-            read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
-        ) -> Result<R> {
-            self.merge(read).await
-        }
-
-        async fn report(&self, _: Report) {}
-    }
 
     #[test]
     fn a_snapshot_takes_longer_steps_behind_long_commands() {
         run(1, async {
             let [oslo, lima] = [(); 2].map(|()| Node::start(&Servers::new(), Sharding::SIXTEEN).open(0));
             (0..500).for_each(|n| _ = oslo.write(&n.to_string(), &[b'x'; 100]));
-            let (writer, begun) = (Busy(&oslo), Instant::now());
-            let Snapshot { mut bytes, version, .. } = Keys::snapshot(&writer, Version::new()).await.unwrap();
+            [&oslo, &lima].iter().for_each(|shard| shard.delay.set(ITERATION));
+            let begun = Instant::now();
+            let Snapshot { mut bytes, version, .. } = Keys::snapshot(&*oslo, Version::new()).await.unwrap();
             bytes.fill().await.unwrap();
             let (slices, written_at) = ((bytes.len() / SHARD_SLICE_BYTES) as u32, Instant::now());
             let bytes = Buffer::new(iter([Ok(bytes.take(usize::MAX))]));
-            assert_eq!(Keys::join(&Busy(&lima), bytes, &version).await, Ok(true));
+            assert_eq!(Keys::join(&*lima, bytes, &version).await, Ok(true));
             assert!(lima.replica.borrow().state() == oslo.replica.borrow().state());
             for time in [written_at - begun, written_at.elapsed()] {
                 assert!(

@@ -191,10 +191,13 @@ fn rule_7_the_slower_of_two_snapshots_is_refused_and_removed() {
         slow.connection.line().stalled = Some(Operation::ReplacePointer);
         sleep(SECOND).await;
         let part = subjects(servers).pop().unwrap();
+        // The next snapshot would remove the parts too (rule 16).
+        slow.connection.line().stalled = Some(Operation::Deltas);
+        sleep(SECOND).await;
+        assert!(!subjects(servers).contains(&part));
         slow.connection.line().stalled = None;
         sleep(SECOND).await;
         assert_eq!(keys(&*fresh(servers).await), ["a", "b"]);
-        assert!(!subjects(servers).contains(&part));
     });
 }
 

@@ -13,7 +13,7 @@ use rejoin::replica::LogBounds;
 use rejoin::{Delta, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Connection, Log, Servers};
 use crate::config::Serve;
@@ -71,6 +71,7 @@ impl Node {
             answered: Cell::default(),
             has_failed: Cell::default(),
             skipped: Cell::default(),
+            delay: Cell::default(),
         });
         let (breaker, tasks) = &self.streams[stream_of(number)];
         _ = tasks.send(shard.clone().run(breaker.clone()).boxed_local());
@@ -115,6 +116,8 @@ pub(crate) struct Shard {
     answered: Cell<Option<u64>>,
     pub(in crate::jetstream) has_failed: Cell<bool>,
     pub(in crate::jetstream) skipped: Cell<u64>,
+    /// The time for which each step waits for a busy event loop.
+    pub(in crate::jetstream) delay: Cell<Duration>,
 }
 
 impl Shard {
@@ -146,6 +149,12 @@ impl Shard {
         self.answered.take();
     }
 
+    async fn await_turn(&self) {
+        if !self.delay.get().is_zero() {
+            sleep(self.delay.get()).await;
+        }
+    }
+
     async fn run(self: Rc<Self>, breaker: Rc<Breaker<Log>>) {
         loop {
             let woken = self.wake.borrow_mut().insert(watch::Sender::new(0)).subscribe();
@@ -175,6 +184,7 @@ impl Local for Shard {
     type Data = Keys;
 
     async fn merge<R>(&self, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
+        self.await_turn().await;
         let replica = &mut *self.replica.borrow_mut();
         let result = merge(replica);
         // The first call drops the work that was given up.
@@ -187,6 +197,7 @@ impl Local for Shard {
     }
 
     async fn stored<R>(&self, read: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
+        self.await_turn().await;
         Ok(read(&mut self.replica.borrow_mut()))
     }
 
