@@ -31,7 +31,7 @@ use crate::peers::jetstream::Thread;
 use crate::server::event_loop;
 use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
-use crate::system::clock;
+use crate::system::{clock, resident};
 use crate::tls::Tls;
 
 /// A node without sockets, with servers of its own.
@@ -426,10 +426,14 @@ async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
     until(async || !node.run(|db| db.cluster.is_starting()).await).await;
     node.write_for(1).await;
     let (begun, _other) = (Instant::now(), node.handle.open(&[1], None).await.unwrap());
-    // From now on, shard 0 is closed whenever nothing holds it.
-    node.run(|db| db.limit_memory(Some(1))).await;
-    until(async || node.phase().await.is_none()).await;
-    until(async || node.run(|db| db.keys.stats().expired == 1).await).await;
+    // From now on, shard 0 is closed whenever nothing holds it. The other tests share the process, and far beyond
+    // its limit a node opens no shard.
+    let keep_full = |db: &mut Db| {
+        db.limit_memory(Some(resident()));
+        db.keys.stats().expired
+    };
+    until(async || node.run(keep_full).await == 0 && node.phase().await.is_none()).await;
+    until(async || node.run(keep_full).await == 1).await;
     assert!(begun.elapsed() > Duration::from_secs(7));
     node.handle.stop().await;
 }
