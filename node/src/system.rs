@@ -23,6 +23,12 @@ pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
 }
 
+/// Drops a large value on a thread of its own.
+pub(crate) fn free_aside(value: impl Send + 'static) {
+    // Without a thread, the closure is dropped here.
+    _ = thread::Builder::new().name("free".into()).spawn(move || drop(value));
+}
+
 /// Sets the options of the allocator, given the limit for memory. Threads that already run keep the former ones.
 pub(crate) fn configure_allocator(limit: Option<u64>) {
     // By default the purge delay counts four times, and free ranges below 2 MiB are never purged.

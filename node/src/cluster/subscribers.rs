@@ -16,6 +16,7 @@ use super::Cluster;
 use super::wire::{Frame, MAX_PAYLOAD_BYTES, SubscriberCounts, Subscription, Topic};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::members::NodeId;
+use crate::system::free_aside;
 
 /// The time between two heartbeats, and that after which a silent node is forgotten, in milliseconds.
 const HEARTBEAT: u64 = 1_000;
@@ -23,6 +24,8 @@ const TIMEOUT: u64 = 5_000;
 /// The bytes from which on a report takes no further count, and the reports of one iteration.
 const REPORT_BYTES: usize = 4_000;
 pub(crate) const MAX_REPORTS: usize = 16;
+/// The number of counts that the event loop frees itself, in about a millisecond.
+const MAX_FREED_COUNTS: usize = 20_000;
 
 #[derive(Default)]
 pub(super) struct Subscribers {
@@ -96,7 +99,11 @@ impl Subscribers {
     }
 
     fn forget(&mut self, node: NodeId) {
-        self.others.remove(&node);
+        if let Some(other) = self.others.remove(&node)
+            && other.counts.len() > MAX_FREED_COUNTS
+        {
+            free_aside(other);
+        }
         for ((is_own, mut others), len) in std::mem::take(&mut self.patterns) {
             others.retain(|other| *other != node);
             if !others.is_empty() {

@@ -18,8 +18,8 @@ use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::quorum::MAX_WAITING;
 use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
-use crate::storage::disk::{Disk, free_aside};
-use crate::system::resident;
+use crate::storage::disk::Disk;
+use crate::system::{free_aside, resident};
 use crate::ticket::Ticket;
 
 /// The maximum number of shards that are being opened at a time: while memory is short, and

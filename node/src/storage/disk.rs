@@ -17,7 +17,7 @@ use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
-use crate::system::{allocated, clock};
+use crate::system::{allocated, clock, free_aside};
 
 /// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
 const MAX_SYNC_DELAY: u64 = 50;
@@ -486,12 +486,6 @@ impl Sharding {
 /// Returns the name of a shard in the folder, or of the replica with everything else.
 pub(crate) fn name(root: usize) -> String {
     if root == CLUSTER { "cluster".into() } else { format!("keys-{root}") }
-}
-
-/// Drops a large value on a thread of its own.
-pub(crate) fn free_aside(value: impl Send + 'static) {
-    // Without a thread, the closure is dropped here.
-    _ = std::thread::Builder::new().name("free".into()).spawn(move || drop(value));
 }
 
 fn root_of(name: &str) -> Option<usize> {
