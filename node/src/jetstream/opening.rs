@@ -19,7 +19,7 @@ use crate::cluster::quorum::MAX_WAITING;
 use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::disk::Disk;
-use crate::system::{free_aside, resident};
+use crate::system::{allocated, free_aside, resident};
 use crate::ticket::Ticket;
 
 /// The maximum number of shards that are being opened at a time: while memory is short, and
@@ -235,13 +235,20 @@ impl Memory<'_> {
         // Shards that could not be opened would try again forever.
         let failed =
             self.loaded().map(|(shard, _)| shard).filter(|shard| self.cache.refusal(*shard).is_some());
-        let mut shards: Vec<usize> = failed.collect();
-        // The last shard stays, however low the limit is.
-        if self.uses(90) && self.loaded().count() > 1 {
-            shards.extend(self.victim());
-        }
         // The next write reports a failure of the disk.
-        shards.into_iter().for_each(|shard| _ = self.close(shard));
+        failed.collect::<Vec<_>>().into_iter().for_each(|shard| _ = self.close(shard));
+        if !self.uses(90) {
+            self.cache.high_water = 0;
+            return;
+        }
+        // A closed shard mostly leaves holes in the allocator's pages, so the next one waits until these are filled.
+        let before = allocated();
+        let has_grown = before >= self.cache.high_water || self.uses(100);
+        // The last shard stays, however low the limit is.
+        let victim = self.victim().filter(|_| has_grown && self.loaded().count() > 1);
+        if victim.is_some_and(|shard| self.close(shard).unwrap_or(false)) && self.cache.high_water == 0 {
+            self.cache.high_water = before;
+        }
     }
 
     /// Returns true if the process takes more than a part of its limit.

@@ -39,6 +39,8 @@ pub(crate) struct ShardCache {
     pub(super) all: Vec<CachedShard>,
     /// The requests that wait for shards, in the order of their arrival.
     pub(super) waits: VecDeque<Wait>,
+    /// The allocated bytes at which memory has become short; 0 while it is not.
+    pub(super) high_water: u64,
     /// The streams whose breaker is open, with the reasons.
     problems: BTreeMap<usize, StreamError>,
     /// The last problem that was printed.
@@ -194,6 +196,7 @@ impl ShardCache {
             opened: Vec::new(),
             all: (0..=keys.shards().len()).map(|_| CachedShard::default()).collect(),
             waits: VecDeque::new(),
+            high_water: 0,
             problems: BTreeMap::new(),
             logged_problem: None,
             orders,

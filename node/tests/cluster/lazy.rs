@@ -262,6 +262,21 @@ fn the_status_tells_nodes_with_the_same_name_apart() {
 }
 
 #[test]
+fn a_node_near_its_limit_keeps_most_shards_open() {
+    let engine = Engine::start("near");
+    let (node, mut client) = engine.node_with("");
+    (0..1_000).for_each(|n| _ = client.ask(&format!("SET {n} {}", "x".repeat(1_000))));
+    publish(&node);
+    eventually(|| {
+        client.ask(&format!("CONFIG SET maxmemory {}", metric(&node, "memory_bytes") * 100 / 91));
+        if metric(&node, "shard_closes_total") > 0 { Ok(()) } else { Err("no shard is closed".into()) }
+    });
+    // A shard may be closed in each tick, which would leave less than half.
+    std::thread::sleep(Duration::from_secs(4));
+    assert!(metric(&node, "open_shards") > 40);
+}
+
+#[test]
 fn a_new_node_reads_a_long_tail() {
     let engine = Engine::start("tail");
     let (_first, mut client) = engine.node_with("");
