@@ -21,6 +21,8 @@ const MAX_ITEMS: usize = 2_000;
 /// The maximum number of bytes of one text that are digested, and the bytes that count as one item.
 const MAX_TEXT_BYTES: usize = 16 << 10;
 const ITEM_BYTES: usize = 128;
+/// The further items that a HyperLogLog counts for. Even a short one may be assembled from all its registers.
+const HYPERLOGLOG_ITEMS: usize = 32;
 /// The least time between two passes over the keys, in milliseconds.
 const MIN_PASS: u64 = 3_000;
 
@@ -70,7 +72,9 @@ impl Slice {
         self.bytes.extend([value.expires_at(), value.len() as u64].map(u64::to_le_bytes).as_flattened());
         if let Some(text) = value.text() {
             self.bytes.extend((text.len() as u32).to_le_bytes());
-            self.add(&text.get(0..MAX_TEXT_BYTES));
+            let start = text.get(0..MAX_TEXT_BYTES);
+            self.add(&start);
+            self.items += if start.starts_with(b"HYLL") { HYPERLOGLOG_ITEMS } else { 0 };
         }
         value
             .set()
@@ -176,5 +180,19 @@ impl Cluster {
         let differs =
             |id: NodeId| self.digests.differences.range((id, 0)..=(id, usize::MAX)).next().is_some();
         self.members.iter().filter(move |(id, _)| differs(**id)).map(|(_, address)| address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn a_slice_has_few_hyperloglogs() {
+        let mut keys = Keyspace::new(Sharding::default());
+        (0..=u8::MAX).for_each(|key| _ = keys.raise(&[key], [(7, 1)].into_iter()).unwrap());
+        let last = Slice::of(keys.replica(0), None).last.unwrap();
+        assert!(usize::from(last[0]) < 2 * MAX_ITEMS / HYPERLOGLOG_ITEMS);
     }
 }
