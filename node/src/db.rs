@@ -196,6 +196,9 @@ impl Db {
         if !self.is_strong() {
             self.keys.bound_buffers(self.memory.limit(), self.memory.heap.largest_write);
         }
+        if self.is_lazy() {
+            self.keys.bound_lazy_logs(self.memory.limit());
+        }
         self.keys.work(after, true);
         self.keys.pack_some();
         self.keys.signal_postponed();

@@ -136,6 +136,9 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 18: a reservation never expires", "reservation.rs", "time.abs_diff(now) < LEASE", "true"),
     ("rule 18: a node that hangs renews", "reservation.rs", "local.stored(|_| ()).await.is_ok()", "true"),
     ("rule 18: a failing snapshot stays reserved", "shard_sync.rs", "reservation.cancel()", "()"),
+    ("rule 19: routine snapshots need no permit", "breaker.rs", "Semaphore::new(1)", "Semaphore::new(99)"),
+    ("rule 19: the wait for a permit has no end", "shard_sync.rs", "Instant::now() < end", "true"),
+    ("rule 19: needed snapshots need no permit", "breaker.rs", "new(MAX_NEEDED_SNAPSHOTS)", "new(99)"),
     (
         "the breaker never opens",
         "breaker.rs",

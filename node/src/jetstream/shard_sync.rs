@@ -23,7 +23,7 @@ use futures_util::future::{ok, try_join_all};
 use futures_util::stream::iter;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use rejoin::{Delta, Lattice, Version};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
@@ -61,6 +61,8 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(2);
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two reads of the stream while a snapshot waits for its turn.
 const TURN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while it waits for a permit. All shards of the stream may do so.
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The pause after an audit that has found a damaged snapshot, as a multiple of its duration. Each reads the whole tail.
 const DAMAGE_PAUSE_FACTOR: u32 = 50;
@@ -259,6 +261,8 @@ struct ShardSync<'a, S, L> {
     own: BTreeSet<u64>,
     fragments: Reassembly,
     reservations: Queue,
+    /// The permit for a snapshot, until the audit is over.
+    permit: Option<SemaphorePermit<'a>>,
     /// The number of the last question that was answered.
     answered: u64,
 }
@@ -289,23 +293,52 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             own: BTreeSet::new(),
             fragments: Reassembly::default(),
             reservations: Queue::default(),
+            permit: None,
             answered: 0,
         };
         sync.read_pointer().await?;
         Ok(sync)
     }
 
-    /// Also reads the tail and purges, so that the audit has little left to do.
-    async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
-        let _turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
+    /// Also reads the tail, purges, and waits for the permit of a due snapshot, so that the audit has little left to do.
+    async fn read_ahead(
+        session: &'a Session<S>,
+        shard: usize,
+        local: &'a L,
+        audit: Duration,
+    ) -> Result<Self> {
+        let turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
         let mut sync = ShardSync::begin(session, shard, local).await?;
         sync.catch_up(Pace::Gentle).await?;
         sync.purge(Pace::Gentle).await?;
+        drop(turn);
+        if sync.is_snapshot_due(1.0) {
+            // If only the holder of the permit read its tail, distant servers would fall further behind with each turn.
+            let end = Instant::now() + audit;
+            let read = async |sync: &mut Self| {
+                sync.catch_up(Pace::Gentle).await?;
+                Ok(sync.is_snapshot_due(1.0) && Instant::now() < end)
+            };
+            sync.acquire(&session.routine_snapshots, read).await?;
+        }
         Ok(sync)
     }
 
     /// Reads the rest of the stream, and publishes what it lacks (rule 10).
     async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
+        while !self.try_audit(wake).await? {
+            let answer = async |sync: &mut Self| {
+                let question = *wake.borrow_and_update();
+                sync.answer(question).await.map(|()| true)
+            };
+            self.acquire(&self.session.needed_snapshots, answer).await?;
+        }
+        self.permit = None;
+        Ok(())
+    }
+
+    /// Does the same. Returns false if that takes a snapshot, and no permit is free.
+    async fn try_audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result<bool> {
         let (question, mut before) = (*wake.borrow_and_update(), self.latest);
         self.answer(question).await?;
         // A snapshot must cover the pointer before it, or an idle shard would keep both.
@@ -322,16 +355,41 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         self.purge(Pace::Quick).await?;
         // Pointers may come faster than this node reads. It has lost against them then.
         if is_tail_stale(self) || self.must_yield() {
-            return self.publish().await.map(drop);
+            return self.publish().await.map(|_| true);
         }
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
-        if self.is_snapshot_due(1.0)
-            || self.is_idle && self.tail > 0 && !self.gap.is_open()
-            || !self.publish().await?
-        {
-            self.save().await?;
+        let is_due = self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 && !self.gap.is_open();
+        if !(is_due && self.try_acquire(&self.session.routine_snapshots)) {
+            if self.pointer.is_some() && self.publish().await? {
+                return Ok(true);
+            }
+            if !self.try_acquire(&self.session.needed_snapshots) {
+                return Ok(false);
+            }
         }
-        Ok(())
+        self.save().await.map(|()| true)
+    }
+
+    /// Waits for a permit, for as long as `poll` returns true.
+    async fn acquire(
+        &mut self,
+        permits: &'a Semaphore,
+        mut poll: impl AsyncFnMut(&mut Self) -> Result<bool>,
+    ) -> Result {
+        // The future keeps the place in the queue.
+        let mut acquiring = pin!(permits.acquire());
+        loop {
+            self.permit = timeout(PERMIT_POLL_INTERVAL, &mut acquiring).await.ok().and_then(|it| it.ok());
+            if self.permit.is_some() || !poll(self).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes a permit for a snapshot, unless it has one. Returns false if none is free.
+    fn try_acquire(&mut self, permits: &'a Semaphore) -> bool {
+        self.permit = self.permit.take().or_else(|| permits.try_acquire().ok());
+        self.permit.is_some()
     }
 
     /// Exchanges deltas until another audit is needed. Returns the sync task for it.
@@ -345,7 +403,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         // Both are polled all the time. If one stood still, it could hold what the other waits for.
         tokio::select! {
             biased;
-            next = due.notified().then(|()| ShardSync::read_ahead(session, shard, local)) => next,
+            next = due.notified().then(|()| ShardSync::read_ahead(session, shard, local, audit)) => next,
             is_idle = self.exchange(delivered, wake, audit, &due) => {
                 Ok(ShardSync { is_idle: is_idle?, ..ShardSync::begin(session, shard, local).await? })
             }

@@ -3,6 +3,7 @@
 
 mod damage;
 mod gaps;
+mod permits;
 mod reservations;
 mod store;
 

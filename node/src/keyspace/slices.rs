@@ -36,6 +36,9 @@ const RANKS_PER_STEP: usize = SLICE_BYTES / 128;
 const MAX_LOG_BYTES: u64 = 80 << 20;
 /// The size of the logs of several shards together, in bytes. In memory they take about four times as much.
 const SHARED_LOG_BYTES: u64 = 3 << 20;
+/// Their maximum size on a node without links, and the share of its memory that they may have.
+const MAX_LAZY_LOG_BYTES: u64 = 32 << 20;
+const LAZY_LOG_SHARE: u64 = 32;
 /// The bytes of that size for which the log may have one write. A small write takes half as much memory.
 /// Tests have short logs, so that they cause transfers.
 const BYTES_PER_ENTRY: u64 = if cfg!(test) { 4 << 20 } else { 320 };
@@ -71,6 +74,8 @@ pub(super) struct Merging {
     /// The size of the log, and the bytes by which transfers have lengthened it.
     log_bytes: u64,
     extra_log_bytes: u64,
+    /// The size of the logs of several shards, if the node has no links.
+    lazy_log_bytes: u64,
     /// The weight of the writes that a peer may lack, and the weight of the log beyond which writers wait.
     max_backlog: u64,
     max_weight: Option<u64>,
@@ -516,11 +521,23 @@ impl Keyspace {
 
     /// Lets the logs share a budget, so that a busy shard can use what the others leave.
     fn share_logs(&mut self, extra_bytes: u64) {
+        let usual = self.merging.as_ref().map_or(0, |merging| merging.lazy_log_bytes).max(SHARED_LOG_BYTES);
         // A single shard has bounds of its own.
-        let bytes = if self.all.len() == 1 { u64::MAX } else { SHARED_LOG_BYTES.saturating_add(extra_bytes) };
+        let bytes = if self.all.len() == 1 { u64::MAX } else { usual.saturating_add(extra_bytes) };
         let budget = self.logs.insert(LogBudget::new(bytes.try_into().unwrap_or(usize::MAX)));
         for root in self.loaded.members() {
             self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
+        }
+    }
+
+    /// Lengthens the logs of a node without links. They keep only the writes that JetStream lacks, and an overflow takes
+    /// a snapshot of each shard.
+    pub(crate) fn bound_lazy_logs(&mut self, memory: Option<u64>) {
+        let bytes = (memory.unwrap_or(u64::MAX) / LAZY_LOG_SHARE).min(MAX_LAZY_LOG_BYTES);
+        if let Some(merging) = &mut self.merging
+            && std::mem::replace(&mut merging.lazy_log_bytes, bytes) != bytes
+        {
+            self.resize_logs();
         }
     }
 

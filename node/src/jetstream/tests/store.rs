@@ -237,6 +237,31 @@ async fn a_request_that_waits_for_a_removal_keeps_its_shards_open() {
 }
 
 #[tokio::test]
+async fn the_logs_of_a_node_without_links_outlast_a_hanging_engine() {
+    let node = Node::start(true, None);
+    let (before, key) = (node.write().await, node.key());
+    node.published(&before).await;
+    node.connection.line().stalled = Some(Operation::Append);
+    let write = move |db: &mut Db| {
+        for _ in 0..80 {
+            db.keys.set_string(&key, StringValue::new(vec![b'x'; 100_000], NEVER));
+            db.keys.end_request();
+        }
+    };
+    node.run(write).await;
+    // Only stored writes may leave a log.
+    until(async || node.run(|db| db.keys.replica(0).is_stored()).await).await;
+    let measure = move |db: &mut Db| {
+        let has_all = db.keys.replica(0).reaches(&before);
+        db.keys.bound_lazy_logs(Some(128 << 20));
+        (has_all, db.keys.replica(0).log_len().1)
+    };
+    let (has_all, bounded) = node.run(measure).await;
+    assert!(has_all && (3 << 20..=4 << 20).contains(&bounded), "{bounded}");
+    node.handle.stop().await;
+}
+
+#[tokio::test]
 async fn a_request_is_split_by_the_number_of_its_closed_shards_and_not_of_its_keys() {
     let node = Node::start(true, None);
     let splits = node.run(|db| {
