@@ -138,7 +138,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("rule 18: a failing snapshot stays reserved", "shard_sync.rs", "reservation.cancel()", "()"),
     ("rule 19: routine snapshots need no permit", "breaker.rs", "Semaphore::new(1)", "Semaphore::new(99)"),
     ("rule 19: the wait for a permit has no end", "shard_sync.rs", "Instant::now() < end", "true"),
-    ("rule 19: needed snapshots need no permit", "breaker.rs", "new(MAX_NEEDED_SNAPSHOTS)", "new(99)"),
+    ("rule 19: idle shards compete with busy ones", "shard_sync.rs", "if self.is_idle {", "if false {"),
+    ("rule 19: other snapshots need no permit", "breaker.rs", "new(MAX_OTHER_SNAPSHOTS)", "new(99)"),
     (
         "the breaker never opens",
         "breaker.rs",

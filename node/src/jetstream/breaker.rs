@@ -39,9 +39,8 @@ const PURGE_PAUSE: Duration = Duration::from_millis(5);
 pub(super) const UPLOAD_TIMEOUT: u64 = 600_000;
 /// The time until a damaged snapshot is read again. Each attempt ends a transfer by a link, which may bring the repair.
 const REREAD_INTERVAL: Duration = Duration::from_secs(600);
-/// The maximum number of snapshots that a node writes to a stream at a time, beside a routine one, because only they
-/// can carry some events.
-pub(super) const MAX_NEEDED_SNAPSHOTS: usize = 4;
+/// The maximum number of snapshots that a node writes to a stream at a time, beside a routine one.
+pub(super) const MAX_OTHER_SNAPSHOTS: usize = 4;
 
 /// The intervals at which a node checks JetStream.
 #[derive(Clone, Copy)]
@@ -133,9 +132,9 @@ pub(crate) struct Session<S> {
     pub(crate) stream: S,
     /// Sync tasks take turns at gentle work, unless that makes them wait for long.
     pub(crate) turn: Mutex<()>,
-    /// The permits for snapshots (rule 19): one that only shortens a tail, and those with events that no delta has.
+    /// The permits for snapshots (rule 19): for one that shortens the tail of a busy shard, and for all others.
     pub(super) routine_snapshots: Semaphore,
-    pub(super) needed_snapshots: Semaphore,
+    pub(super) other_snapshots: Semaphore,
     /// The sequence number of the stream's last message at the latest probe.
     pub(crate) last: Cell<u64>,
     pub(super) repairs: Rc<RefCell<RepairWaits>>,
@@ -155,7 +154,7 @@ impl<S: Stream> Session<S> {
             stream,
             turn,
             routine_snapshots: Semaphore::new(1),
-            needed_snapshots: Semaphore::new(MAX_NEEDED_SNAPSHOTS),
+            other_snapshots: Semaphore::new(MAX_OTHER_SNAPSHOTS),
             last: Cell::new(0),
             repairs,
             sync,

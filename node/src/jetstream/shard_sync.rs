@@ -331,7 +331,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 let question = *wake.borrow_and_update();
                 sync.answer(question).await.map(|()| true)
             };
-            self.acquire(&self.session.needed_snapshots, answer).await?;
+            self.acquire(&self.session.other_snapshots, answer).await?;
         }
         self.permit = None;
         Ok(())
@@ -359,11 +359,13 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
         let is_due = self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 && !self.gap.is_open();
-        if !(is_due && self.try_acquire(&self.session.routine_snapshots)) {
+        // An idle shard does not queue, so it would never get the permit for which busy ones wait.
+        let Session { routine_snapshots, other_snapshots, .. } = self.session;
+        if !(is_due && self.try_acquire(if self.is_idle { other_snapshots } else { routine_snapshots })) {
             if self.pointer.is_some() && self.publish().await? {
                 return Ok(true);
             }
-            if !self.try_acquire(&self.session.needed_snapshots) {
+            if !self.try_acquire(other_snapshots) {
                 return Ok(false);
             }
         }

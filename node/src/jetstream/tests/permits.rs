@@ -1,7 +1,7 @@
 //! Rule 19: a node writes few snapshots at a time.
 
 use super::*;
-use crate::jetstream::breaker::MAX_NEEDED_SNAPSHOTS;
+use crate::jetstream::breaker::MAX_OTHER_SNAPSHOTS;
 use crate::jetstream::shard_sync::MIN_TAIL_BYTES;
 
 /// Starts a node that follows all shards.
@@ -49,7 +49,7 @@ fn rule_19_a_routine_snapshot_delays_the_deltas_of_no_other_shard() {
 fn rule_19_a_shard_that_waits_for_a_routine_snapshot_is_still_audited() {
     simulate(async |servers| {
         let (node, shards) = following_all(servers).await;
-        stall_routine_snapshots(&node, &shards).await;
+        stall_routine_snapshots(&node, &shards[..2]).await;
         let waiting = shards.iter().find(|shard| !has_parts(servers, shard)).unwrap();
         write(waiting, "lost", 1).await;
         sleep(2 * SECOND).await;
@@ -57,6 +57,17 @@ fn rule_19_a_shard_that_waits_for_a_routine_snapshot_is_still_audited() {
         assert!(!is_published(servers, waiting));
         // The log has dropped the write, so its repair is a snapshot.
         within(3 * TIMES.audit, || has_parts(servers, waiting)).await;
+    });
+}
+
+#[test]
+fn rule_19_an_idle_shard_loses_its_tail_while_busy_ones_wait() {
+    simulate(async |servers| {
+        let (node, shards) = following_all(servers).await;
+        let (idle, busy) = shards.split_first().unwrap();
+        write(idle, "once", 2 * MAX_INLINE_BYTES).await;
+        stall_routine_snapshots(&node, &busy[..1]).await;
+        within(3 * TIMES.audit, || has_parts(servers, idle)).await;
     });
 }
 
@@ -70,7 +81,7 @@ fn rule_19_shards_that_need_a_snapshot_queue_for_it_and_go_on_reading() {
         others.iter().for_each(|shard| _ = shard.write("small", b"x"));
         sleep(2 * SECOND).await;
         let waiting: Vec<_> = shards.iter().filter(|shard| !has_parts(servers, shard)).collect();
-        assert_eq!(waiting.len(), shards.len() - MAX_NEEDED_SNAPSHOTS);
+        assert_eq!(waiting.len(), shards.len() - MAX_OTHER_SNAPSHOTS);
         assert!(waiting.iter().all(|shard| shard.read("small").is_some()));
         node.connection.line().stalled = None;
         within(5 * SECOND, || others.iter().all(|shard| shard.read("large").is_some())).await;
