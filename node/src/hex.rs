@@ -1,13 +1,11 @@
 //! Bytes as hexadecimal digits.
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    let mut digits = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        digits.push(digit(byte >> 4));
-        digits.push(digit(byte & 15));
-    }
-    digits
+    digits(bytes).map(char::from).collect()
+}
+
+pub(crate) fn digits(bytes: &[u8]) -> impl Iterator<Item = u8> {
+    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]))
 }
 
 pub(crate) fn unhex(digits: &[u8]) -> Option<Vec<u8>> {

@@ -202,25 +202,22 @@ impl Handle {
     /// Takes a request through the [pipeline](super::request). Returns the operation after it has run.
     pub(crate) async fn submit<O: Operation + Send + 'static>(
         &self,
-        mut request: Request,
-        mut operation: O,
+        request: Request,
+        operation: O,
     ) -> Result<O, Error> {
-        let mut wake = Wake::Retry;
+        // Both would be copied some ten times on their way there and back.
+        let (mut task, mut wake) = (Box::new((request, operation)), Wake::Retry);
         loop {
             let advance = move |db: &mut Db| {
-                let ticket = db.task_ticket();
-                let progress = db.advance(ticket, &mut request, wake, &mut operation)?;
-                Ok::<_, Error>((
-                    request,
-                    operation,
-                    (progress == Progress::Waiting).then(|| db.subscribe(ticket)),
-                ))
+                let (ticket, (request, operation)) = (db.task_ticket(), &mut *task);
+                let progress = db.advance(ticket, request, wake, operation as &mut dyn Operation)?;
+                Ok::<_, Error>((task, (progress == Progress::Waiting).then(|| db.subscribe(ticket))))
             };
             let (work, result) = with_result(advance);
             self.send_in_batch(Message::Request(work)).await;
             let woken;
-            (request, operation, woken) = result.await??;
-            let Some(woken) = woken else { return Ok(operation) };
+            (task, woken) = result.await??;
+            let Some(woken) = woken else { return Ok(task.1) };
             wake = woken.await.map_err(|_| Error::Stopped)?;
         }
     }

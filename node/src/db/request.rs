@@ -155,7 +155,7 @@ impl Db {
         ticket: Ticket,
         request: &mut Request,
         wake: Wake,
-        operation: &mut impl Operation,
+        operation: &mut (impl Operation + ?Sized),
     ) -> Result<Progress, Error> {
         let removal_hold = request.removal_hold.take();
         match wake {
@@ -329,7 +329,7 @@ impl Db {
         &mut self,
         ticket: Ticket,
         request: &mut Request,
-        operation: &impl Operation,
+        operation: &(impl Operation + ?Sized),
     ) -> Result<bool, Error> {
         if !self.keys.may_delay() {
             return Ok(false);

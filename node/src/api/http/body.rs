@@ -76,13 +76,12 @@ pub(super) fn queued(
     })
 }
 
+/// The header with the length of a body that is a stream. `hyper` adds it for others.
+type Length = Option<[(HeaderName, usize); 1]>;
+
 /// Returns the body of an answer, with its length. It keeps a lease until it is sent.
-pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
-    if value.len() <= CHUNK_BYTES {
-        ([(CONTENT_LENGTH, value.len())], value.into())
-    } else {
-        answer_in_parts(vec![value])
-    }
+pub(super) fn answer(value: Vec<u8>) -> (Length, Body) {
+    if value.len() <= CHUNK_BYTES { (None, value.into()) } else { answer_in_parts(vec![value]) }
 }
 
 /// Does the same for a JSON array or object, without copying its items. They are put between `start`
@@ -94,11 +93,10 @@ pub(super) fn joined(start: &str, items: impl IntoIterator<Item = String>, end: 
     ([(CONTENT_TYPE, "application/json")], length, body).into_response()
 }
 
-fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
+fn answer_in_parts(parts: Vec<Vec<u8>>) -> (Length, Body) {
     let len = parts.iter().map(Vec::len).sum();
-    let length = [(CONTENT_LENGTH, len)];
     if len <= CHUNK_BYTES {
-        return (length, parts.concat().into());
+        return (None, parts.concat().into());
     }
     let mut lease = Lease::default();
     lease.set(len);
@@ -109,7 +107,7 @@ fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
     let chunks = stream::unfold((chunks, lease), async |(mut rest, lease)| {
         Some((Ok::<_, !>(rest.next()?), (rest, lease)))
     });
-    (length, Body::from_stream(chunks))
+    (Some([(CONTENT_LENGTH, len)]), Body::from_stream(chunks))
 }
 
 /// The content of a request.

@@ -20,6 +20,7 @@ use super::openapi::{Paging, Quorum};
 use super::params::{Params, one_of};
 use super::request::{Request, check, execute};
 use super::request_parts::{RequestParts, read_tag, tag};
+use super::session_token::SessionToken;
 use super::values::{Value, quoted, quoted_len, text_of, to_json, to_store};
 use super::{Answer, ApiError, Node, json};
 use crate::db::Db;
@@ -291,11 +292,14 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
-        let (view, mut lease) = (db.keys.get(&key).map(Entry::view), Lease::default());
-        let found = view.map(|view| (Value::of(view, &mut lease), view.sibling_count()));
+        let (entry, mut lease) = (db.keys.get(&key), Lease::default());
+        let found = entry.map(|entry| {
+            let view = entry.view();
+            (Value::of(view, &mut lease), db.keys.short_token_of(&key, Some(entry)), view.sibling_count())
+        });
         db.keys.count_read(&key, found.is_some());
-        let Some((value, texts)) = found else { return Ok(None) };
-        Ok(value?.map(|value| (value, db.keys.short_token(&key), texts, lease)))
+        let Some((value, events, texts)) = found else { return Ok(None) };
+        Ok(value?.map(|value| (value, events, texts, lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;
     let Some((value, events, texts, mut lease)) = found else {
@@ -310,13 +314,27 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, request:
         value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
     let (length, body) = answer(value);
-    // A map that begins empty would grow twice.
-    let (mut answer, mut headers) = (Response::new(body), HeaderMap::with_capacity(8));
-    headers.extend([token.header(), (ETAG, tag(&events)), (CONTENT_TYPE, HeaderValue::from_static(kind))]);
-    headers.extend((texts > 1).then(|| (SIBLINGS, texts.into())));
-    headers.extend(length.map(|(name, len)| (name, len.into())).into_iter().chain(INERT));
-    *answer.headers_mut() = headers;
+    let mut answer = with_tokens(Response::new(body), &token, &events);
+    let headers = answer.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    INERT.into_iter().for_each(|(name, value)| _ = headers.insert(name, value));
+    if texts > 1 {
+        headers.insert(SIBLINGS, texts.into());
+    }
+    if let Some([(name, len)]) = length {
+        headers.insert(name, len.into());
+    }
     Ok(answer)
+}
+
+/// Gives an answer without headers its `Rejoin-Token` and `ETag`. A tuple of them takes twice the instructions.
+fn with_tokens(mut answer: Response, token: &SessionToken, events: &Version) -> Response {
+    // A map that begins empty would grow twice.
+    let (mut headers, (name, token)) = (HeaderMap::with_capacity(6), token.header());
+    headers.insert(name, token);
+    headers.insert(ETAG, tag(events));
+    *answer.headers_mut() = headers;
+    answer
 }
 
 /// Executes a request for a key or a part of it.
@@ -341,12 +359,12 @@ pub(super) async fn change(State(node): State<Node>, parts: RequestParts, reques
         ))
     };
     let ((outcome, events, _lease), token) = node.run(&parts, &[shard], work).await?;
-    let tag = events.map(|events| [(ETAG, tag(&events))]);
-    Ok(match outcome {
+    Ok(match (outcome, events) {
         // The outcome is `null` for a missing key, member or item.
-        Some(value) if value == "null" => (token, ApiError::no_such_key()).into_response(),
-        Some(value) => (token, json(StatusCode::OK, value)).into_response(),
-        None => (token, tag, StatusCode::NO_CONTENT).into_response(),
+        (Some(value), _) if value == "null" => (token, ApiError::no_such_key()).into_response(),
+        (Some(value), _) => (token, json(StatusCode::OK, value)).into_response(),
+        (None, Some(events)) => with_tokens(StatusCode::NO_CONTENT.into_response(), &token, &events),
+        (None, None) => (token, StatusCode::NO_CONTENT).into_response(),
     })
 }
 

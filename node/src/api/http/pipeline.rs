@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Method;
-use tokio::sync::oneshot;
+use axum::http::{Method, Uri};
 
 use super::request::Request;
 use super::request_parts::RequestParts;
@@ -22,20 +21,19 @@ use crate::keyspace::entry::Blob;
 /// The shortest wait for shards. Even open ones take an iteration of the event loop.
 const MIN_LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The work of a handler. It returns true if it has succeeded.
-type Run = Box<dyn FnOnce(&mut Db) -> bool + Send>;
-
-struct Work {
-    run: Option<Run>,
+/// The work of a handler, and then its outcome.
+struct Work<F, R> {
+    run: Option<F>,
+    outcome: Option<Result<R, ApiError>>,
     token: SessionToken,
     requests: Arc<[Request]>,
     key: Option<Blob>,
     is_write: bool,
     /// The method and the path for monitors, unless an earlier part of the request has shown them.
-    line: Option<(Method, String)>,
+    line: Option<(Method, Uri)>,
 }
 
-impl Operation for Work {
+impl<F: FnOnce(&mut Db) -> Result<R, ApiError>, R> Operation for Work<F, R> {
     fn would_reset(&self, db: &Db) -> bool {
         self.requests.iter().any(|request| request.would_reset(db))
     }
@@ -66,9 +64,10 @@ impl Operation for Work {
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
         let writes = db.keys.writes();
-        let is_ok = self.run.take().is_some_and(|run| run(db));
-        if let Some((method, path)) = &self.line {
-            db.observe(Database::default(), "http", &[method.as_str().as_bytes(), path.as_bytes()]);
+        self.outcome = self.run.take().map(|run| run(db));
+        let is_ok = matches!(self.outcome, Some(Ok(_)));
+        if let Some((method, uri)) = &self.line {
+            db.observe(Database::default(), "http", &[method.as_str().as_bytes(), uri.path().as_bytes()]);
         }
         // The token must include the events that were just added.
         self.token.touch(db, shards);
@@ -96,26 +95,21 @@ impl Node {
             self.handle().decide(None, parts.max_wait).await?;
             return Ok((self.handle().run(work).await??, parts.token.clone()));
         }
-        let (sender, value) = oneshot::channel();
         let work = Work {
-            run: Some(Box::new(move |db| {
-                let outcome = work(db);
-                let is_ok = outcome.is_ok();
-                _ = sender.send(outcome);
-                is_ok
-            })),
+            run: Some(work),
+            outcome: None,
             token: parts.token.clone(),
             requests: parts.requests.clone(),
             key: parts.key.clone(),
             is_write: !parts.method.is_safe(),
-            line: parts.observed.set(()).ok().map(|()| (parts.method.clone(), parts.path().into())),
+            line: parts.observed.set(()).ok().map(|()| (parts.method.clone(), parts.uri.clone())),
         };
         let mut request =
             request::Request::new(shards.into(), parts.level, parts.max_wait.as_millis() as u64);
         request.load_timeout = load_timeout(parts);
         request.hold_timeout = parts.params.timeout_ms;
         let work = self.handle().submit(request, work).await?;
-        match value.await.map_err(|_| Error::Stopped)? {
+        match work.outcome.ok_or(Error::Stopped)? {
             Ok(value) => Ok((value, work.token)),
             // It may tell the client something about the data.
             Err(error) => Err(error.with_header(work.token.header())),
@@ -142,12 +136,15 @@ mod tests {
     #[test]
     fn a_refused_write_has_no_write_quorum() {
         let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
-        let mut confirms = |run: Run| {
-            let (token, requests) = Default::default();
-            Work { run: Some(run), token, requests, key: None, is_write: true, line: None }.run(&mut db, &[])
+        let mut confirms = |run: fn(&mut Db) -> Result<(), ApiError>| {
+            let (run, outcome, (token, requests)) = (Some(run), None, Default::default());
+            Work { run, outcome, token, requests, key: None, is_write: true, line: None }.run(&mut db, &[])
         };
-        assert!(confirms(Box::new(|_| true)));
-        assert!(!confirms(Box::new(|_| false)));
-        assert!(confirms(Box::new(|db| db.keys.increment(b"written before the error", 1).is_err())));
+        assert!(confirms(|_| Ok(())));
+        assert!(!confirms(|_| Err(ApiError::too_long())));
+        assert!(confirms(|db| {
+            db.keys.increment(b"written before the error", 1)?;
+            Err(ApiError::too_long())
+        }));
     }
 }

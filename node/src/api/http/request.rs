@@ -512,7 +512,11 @@ pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], ApiError
         check(name)?;
     }
     // The first name is that of a key.
-    names.iter_mut().take(1).for_each(|name| *name = Database::default().key(name).into());
+    if let Some(name) = names.first_mut()
+        && let Cow::Owned(key) = Database::default().key(name)
+    {
+        *name = key;
+    }
     Ok(names)
 }
 

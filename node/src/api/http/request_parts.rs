@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use rejoin::{Codec, Version};
 
 use super::params::Params;
@@ -16,7 +16,7 @@ use super::{ApiError, Node, is_stopping};
 use crate::cluster::quorum::Consistency;
 use crate::db::strong;
 use crate::error::Error;
-use crate::hex::{hex, unhex};
+use crate::hex::{digits, unhex};
 use crate::keyspace::entry::Blob;
 
 /// The longest timeout that a client can set for other nodes, and the default.
@@ -26,8 +26,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The path, the parameters and the headers of a request.
 #[derive(Clone)]
 pub(super) struct RequestParts {
-    path: String,
-    query: Option<String>,
+    /// A request may be forwarded to another node, which needs it as it was sent.
+    pub(super) uri: Uri,
     pub(super) params: Params,
     pub(super) token: SessionToken,
     /// The time for which the request waits for other nodes.
@@ -52,7 +52,8 @@ impl FromRequestParts<Node> for RequestParts {
         if is_stopping() {
             return Err(Error::Stopping.into());
         }
-        let Query(params) = Query::<Params>::try_from_uri(&parts.uri).map_err(|error| {
+        let query = parts.uri.query().map(|_| Query::<Params>::try_from_uri(&parts.uri));
+        let Query(params) = query.unwrap_or_else(|| Ok(Query::default())).map_err(|error| {
             ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
         })?;
         // A request occupies a connection while it waits.
@@ -68,12 +69,9 @@ impl FromRequestParts<Node> for RequestParts {
             return Err(ApiError::bad("wrong_token", message, "use a strong key: /v1/strong/keys/…"));
         }
         let (token, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
-        // A request may be forwarded to another node, which needs both as they were sent.
-        let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
         let (method, observed, requests) = (parts.method.clone(), OnceLock::new(), Arc::default());
         Ok(RequestParts {
-            path,
-            query,
+            uri: parts.uri.clone(),
             params,
             token,
             max_wait,
@@ -99,16 +97,16 @@ impl RequestParts {
     /// Returns the names in the path after `/v1/` and the type of the resource. Only the last one
     /// may contain a slash.
     pub(super) fn names<const N: usize>(&self) -> Result<[Vec<u8>; N], ApiError> {
-        names(&self.path)
+        names(self.path())
     }
 
     pub(super) fn path(&self) -> &str {
-        &self.path
+        self.uri.path()
     }
 
     /// Returns the parameters as they were sent, with the question mark.
     pub(super) fn query(&self) -> String {
-        self.query.as_ref().map_or_default(|query| format!("?{query}"))
+        self.uri.query().map_or_default(|query| format!("?{query}"))
     }
 }
 
@@ -116,8 +114,12 @@ impl RequestParts {
 pub(super) fn tag(token: &Version) -> HeaderValue {
     // An `ETag` is quoted, and its characters are restricted. So the version is written in
     // hexadecimal digits.
-    let tag = HeaderValue::try_from(["\"", &hex(&token.encode()), "\""].concat());
-    tag.unwrap_or_else(|_| HeaderValue::from_static(""))
+    let bytes = token.encode();
+    let mut tag = Vec::with_capacity(2 * bytes.len() + 2);
+    tag.push(b'"');
+    tag.extend(digits(&bytes));
+    tag.push(b'"');
+    tag.try_into().expect("digits are a valid header")
 }
 
 fn token_of(headers: &HeaderMap) -> Result<Option<Version>, ApiError> {

@@ -16,13 +16,12 @@
 //! checkpoint. Another node waits for this event, and then until it covers the checkpoint. A
 //! checkpoint only grows, so a later one also serves for earlier tokens.
 
-use std::collections::BTreeMap;
-
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponseParts, ResponseParts};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rejoin::{Codec, ReplicaId, Version};
+use smallvec::SmallVec;
 
 use super::ApiError;
 use crate::db::Db;
@@ -33,12 +32,22 @@ use crate::keyspace::sharding::CLUSTER;
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
 /// The size in bytes beyond which a token is shortened by checkpoints: 1,024 characters.
 const MAX_PLAIN_BYTES: usize = 768;
+/// The most bytes that a writer adds, with the number of its shard.
+const MAX_WRITER_BYTES: usize = 20;
 /// The longest token that is accepted. It names the checkpoints of hundreds of nodes.
 const MAX_CHARACTERS: usize = 4_096;
 
 /// For each shard that a client has used, and for [`CLUSTER`], the last event of each writer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SessionToken(BTreeMap<usize, BTreeMap<u32, u64>>);
+pub(super) struct SessionToken(SmallVec<Writer, 3>);
+
+/// An entry of a token. They are sorted by their roots, and then by their ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Writer {
+    root: usize,
+    id: u32,
+    last: u64,
+}
 
 impl SessionToken {
     pub(super) fn read(headers: &HeaderMap) -> Result<Self, ApiError> {
@@ -69,12 +78,12 @@ impl SessionToken {
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64);
-        for (root, writers) in &self.0 {
-            put_number(&mut bytes, *root as u64);
+        for writers in self.0.chunk_by(|one, other| one.root == other.root) {
+            put_number(&mut bytes, writers[0].root as u64);
             put_number(&mut bytes, writers.len() as u64);
-            for (id, last) in writers {
-                bytes.extend(id.to_be_bytes());
-                put_number(&mut bytes, *last);
+            for writer in writers {
+                bytes.extend_from_slice(&writer.id.to_be_bytes());
+                put_number(&mut bytes, writer.last);
             }
         }
         bytes
@@ -84,9 +93,24 @@ impl SessionToken {
         (TOKEN, URL_SAFE_NO_PAD.encode(self.encode()).try_into().expect("base64 is a valid header"))
     }
 
-    fn add(&mut self, root: usize, writer: u32, last: u64) {
-        let known = self.0.entry(root).or_default().entry(writer).or_default();
-        *known = last.max(*known);
+    fn search(&self, root: usize, id: u32) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&(root, id), |writer| (writer.root, writer.id))
+    }
+
+    fn add(&mut self, root: usize, id: u32, last: u64) {
+        match self.search(root, id) {
+            Ok(at) => self.0[at].last = last.max(self.0[at].last),
+            Err(at) => self.0.insert(at, Writer { root, id, last }),
+        }
+    }
+
+    fn remove(&mut self, root: usize) {
+        let [start, end] = [root, root + 1].map(|root| self.0.partition_point(|writer| writer.root < root));
+        self.0.drain(start..end);
+    }
+
+    fn is_long(&self) -> bool {
+        self.0.len() > MAX_PLAIN_BYTES / MAX_WRITER_BYTES && self.encode().len() > MAX_PLAIN_BYTES
     }
 
     /// Returns true if this node has everything that the client has seen, for a request that uses
@@ -98,13 +122,13 @@ impl SessionToken {
                 |shard: &usize| checkpoint(db, id, *shard).is_none_or(|at| keys.replica(*shard).has(&at));
             shards.iter().all(covers)
         };
-        self.0.iter().all(|(root, writers)| match keys.shards().get(*root) {
+        self.0.iter().all(|writer| match keys.shards().get(writer.root) {
             // The client may have used other shards before, which need not be open for this request.
-            Some(_) if !db.has_open(*root) => true,
-            Some(shard) => writers.iter().all(|writer| find(shard.version(), writer).is_some()),
-            None if *root == CLUSTER => writers
-                .iter()
-                .all(|writer| find(keys.cluster().version(), writer).is_some_and(covers_checkpoints)),
+            Some(_) if !db.has_open(writer.root) => true,
+            Some(shard) => find(shard.version(), writer).is_some(),
+            None if writer.root == CLUSTER => {
+                find(keys.cluster().version(), writer).is_some_and(covers_checkpoints)
+            }
             // The token is that of a store with more shards.
             None => false,
         })
@@ -116,18 +140,18 @@ impl SessionToken {
         for &shard in shards {
             let (version, stored) = (db.keys.replica(shard).version(), checkpoint(db, me, shard));
             has_checkpoint |= stored.is_some();
-            self.0.remove(&shard);
+            self.remove(shard);
             for id in version.difference(&stored.unwrap_or_default()).replicas() {
                 self.add(shard, short(id), version.last(id));
             }
             // An entry stands for all events up to the last one. Only a checkpoint can leave some out.
-            let is_named = |id| self.0.get(&shard).is_some_and(|writers| writers.contains_key(&short(id)));
+            let is_named = |id| self.search(shard, short(id)).is_ok();
             has_gap |= version.intervals().any(|(id, first, _)| first > 1 && is_named(id));
         }
         if has_checkpoint {
             self.name_checkpoints(db);
         }
-        if (has_gap || self.encode().len() > MAX_PLAIN_BYTES) && db.may_write().is_ok() {
+        if (has_gap || self.is_long()) && db.may_write().is_ok() {
             self.store_checkpoints(db);
         }
     }
@@ -139,8 +163,9 @@ impl SessionToken {
 
     /// Replaces the entries of the open shards by checkpoints.
     fn store_checkpoints(&mut self, db: &mut Db) {
-        let open: Vec<usize> =
-            self.0.keys().copied().filter(|root| *root != CLUSTER && db.has_open(*root)).collect();
+        let mut open: Vec<usize> = self.0.iter().map(|writer| writer.root).collect();
+        open.dedup();
+        open.retain(|root| *root != CLUSTER && db.has_open(*root));
         // The writer must not change between its name in the key and the write.
         db.keys.replica_mut(CLUSTER).renew_identity();
         let me = db.keys.cluster().id();
@@ -151,7 +176,7 @@ impl SessionToken {
                     entry.more.edit(|more| set_field(&mut more.hash, &field(shard), version.encode()));
                 });
             }
-            self.0.remove(&shard);
+            self.remove(shard);
             self.name_checkpoints(db);
         }
     }
@@ -163,9 +188,11 @@ impl SessionToken {
 }
 
 /// Returns the full id of a writer, if a version has all of its events up to the last one.
-fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
+fn find(version: &Version, writer: &Writer) -> Option<ReplicaId> {
     let mut intervals = version.intervals();
-    intervals.find(|(id, first, end)| short(*id) == *writer && *first == 1 && end >= last).map(|(id, ..)| id)
+    intervals
+        .find(|(id, first, end)| short(*id) == writer.id && *first == 1 && *end >= writer.last)
+        .map(|(id, ..)| id)
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
@@ -211,7 +238,8 @@ impl IntoResponseParts for SessionToken {
     type Error = !;
 
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Self::Error> {
-        parts.headers_mut().extend([self.header()]);
+        let (name, value) = self.header();
+        parts.headers_mut().insert(name, value);
         Ok(parts)
     }
 }

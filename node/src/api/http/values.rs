@@ -204,7 +204,20 @@ pub(super) fn number(number: f64) -> String {
 
 /// Returns a text as a JSON string. Bytes that are not UTF-8 are replaced.
 pub(super) fn quoted(text: &[u8]) -> String {
-    serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default()
+    let Some(Ok(text)) = is_verbatim(text).then(|| str::from_utf8(text)) else {
+        return serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default();
+    };
+    // An answer adds the end of the line.
+    let mut json = String::with_capacity(text.len() + 3);
+    json.extend(["\"", text, "\""]);
+    json
+}
+
+/// Returns true for ASCII that needs no escapes. Without an early exit in a block, the check is vectorised.
+fn is_verbatim(text: &[u8]) -> bool {
+    let is_special =
+        |byte: u8| u8::from(!(b' '..0x80).contains(&byte)) | u8::from(byte == b'"') | u8::from(byte == b'\\');
+    text.chunks(64).all(|block| block.iter().fold(0, |any, byte| any | is_special(*byte)) == 0)
 }
 
 /// Returns the length of [`quoted`], which can be six times that of the text.
@@ -218,7 +231,7 @@ pub(super) fn quoted_len(text: &[u8]) -> usize {
         let replacement = if chunk.invalid().is_empty() { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() };
         chunk.valid().bytes().map(escaped).sum::<usize>() + replacement
     };
-    2 + text.utf8_chunks().map(len).sum::<usize>()
+    2 + if is_verbatim(text) { text.len() } else { text.utf8_chunks().map(len).sum() }
 }
 
 #[cfg(test)]
@@ -237,6 +250,9 @@ mod tests {
     #[test]
     fn the_length_of_a_json_string_is_known_in_advance() {
         let text: Vec<u8> = (0..=u8::MAX).chain("é€".bytes()).collect();
-        assert_eq!(quoted_len(&text), quoted(&text).len());
+        for text in text.chunks(1).chain([&text[..], b"", &[b'a'; 100]]) {
+            let json = serde_json::to_string(&String::from_utf8_lossy(text)).unwrap();
+            assert_eq!((quoted_len(text), quoted(text)), (json.len(), json));
+        }
     }
 }

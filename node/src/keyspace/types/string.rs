@@ -12,7 +12,7 @@ use rejoin::{Codec, Dot, ReplicaId, Version};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Granularity, Patch, Text};
-use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite_text, set, set_text};
+use crate::keyspace::entry::{Entry, NEVER, StringValue, View, patch, rewrite_text, set, set_text};
 
 /// The number of intervals by which a token may be longer than the version of its shard.
 const MAX_EXTRA_INTERVALS: usize = 64;
@@ -34,13 +34,18 @@ impl Keyspace {
     /// Returns a token that covers a key's value. The events of many pages, members or increments are
     /// scattered, and their own token would be too long for a header. The version of the shard covers them too.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
+        self.short_token_of(key, self.entry(self.of(key), key))
+    }
+
+    /// Does the same without a search for the entry of the key.
+    pub(crate) fn short_token_of(&self, key: &[u8], entry: Option<&Entry>) -> Version {
         // A condition on a strong collection needs the exact token.
         let is_hot = |view: View<'_>| {
             !self.is_sequential && view.increments(None).any(|added| added.len() > MAX_TOKEN_INCREMENTS)
         };
         let is_scattered =
             |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0 || is_hot(view);
-        let (shard, entry) = (self.replica(self.of(key)), self.entry(self.of(key), key));
+        let shard = self.replica(self.of(key));
         if entry.is_some_and(|entry| is_scattered(entry.view())) || self.hidden.contains_key(key) {
             return shard.version().clone();
         }
