@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Identity`], [`Renewal`] | writing under the same id after a restart, and the change to another one |
 //! | [`LogBounds`], [`LogBudget`] | the memory of the log |
+//! | [`LogCopy`] | sending a long log without a pause |
 //! | [`Mark`] | confirming what is durable |
 //! | [`Replicated`] | functions that are generic over data with a binary format |
 //! | [`UndoLog`] | undo and redo |
@@ -34,7 +35,7 @@ use self::durability::{Durable, Moment};
 use self::identity::Writer;
 pub use self::identity::{Identity, Renewal, RenewalReason};
 use self::log::Log;
-pub use self::log::LogBounds;
+pub use self::log::{LogBounds, LogCopy};
 pub use self::replicated::Replicated;
 #[doc(hidden)]
 pub use self::replicated::{Portable, PortableDelta};

@@ -281,7 +281,10 @@ impl Db {
             self.cluster.report_subscribers();
         }
         self.cluster.batch_messages(&mut self.keys);
-        self.cache.iter_mut().for_each(|cache| cache.announce(&self.cluster));
+        if let Some(cache) = &mut self.cache {
+            cache.announce(&self.cluster);
+            cache.forget(&mut self.keys);
+        }
         self.cluster.send(&mut self.keys, outbox);
         self.memory.end_iteration(&self.keys, self.cluster.uptime());
     }

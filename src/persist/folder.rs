@@ -135,6 +135,8 @@ pub struct Folder {
     spare: u64,
     /// The bounds of the in-memory logs of the replicas that are recovered.
     log_bounds: LogBounds,
+    /// See [`expect_slices`](Self::expect_slices).
+    expects_slices: bool,
     /// The replicas with slices whose snapshots are due, and the one of these snapshots that has begun.
     due: BTreeSet<String>,
     saving: Option<Saving>,
@@ -231,6 +233,9 @@ const SMALL: u64 = 4 << 20;
 /// The value of [`Folder::ahead`] from which on due snapshots wait.
 const MAX_AHEAD_BYTES: u64 = 512 << 10;
 
+/// The cost of creating, syncing and renaming the file of a snapshot in slices, in bytes.
+const FILE_COST: u64 = 128 << 10;
+
 /// The file that exists while a folder is open under [`Durability::OnClose`]. If the next start
 /// finds it, the folder was not closed, and writes may be missing.
 const UNSYNCED: &str = "unsynced";
@@ -319,6 +324,14 @@ impl Folder {
     /// which takes long if large values are written beside many small ones.
     pub fn set_spare_log_bytes(&mut self, bytes: u64) {
         self.spare = bytes;
+    }
+
+    /// Declares that the replicas which are recovered from now on will [use slices](Replica::use_slices).
+    ///
+    /// The records of idle replicas are then never copied, which reads the old logs in one step. Instead their snapshots
+    /// become [due](Self::due_snapshots). A log with records of a replica that is not recovered stays until it is.
+    pub fn expect_slices(&mut self) {
+        self.expects_slices = true;
     }
 
     /// Sets the bounds of the in-memory [log](Replica::keep_log) with which replicas are
@@ -427,7 +440,11 @@ impl Folder {
             self.abandon_saving(|_| true);
             self.begin_log()?;
             if is_full {
-                self.carry_over(name)?;
+                if self.expects_slices {
+                    self.carried = 0;
+                } else {
+                    self.carry_over(name)?;
+                }
                 // A replica that receives a large state writes no snapshot meanwhile, so the logs double.
                 self.carried += if self.due.is_empty() { 0 } else { self.grown.min(u64::MAX >> 8) * 2 };
             }
@@ -437,6 +454,8 @@ impl Folder {
                 match self.roots.get_mut(name) {
                     Some(root) if has_failed => root.must_save = true,
                     Some(root) if root.uses_slices => _ = self.due.insert(name.clone()),
+                    // Its first append would write the whole snapshot.
+                    Some(root) if self.expects_slices && root.mark.is_none() => {}
                     root => root.into_iter().for_each(|root| root.is_due = true),
                 }
             }

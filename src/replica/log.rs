@@ -1,10 +1,13 @@
 //! The log of a replica: its latest deltas, encoded once for all links.
 
-use alloc::collections::{BTreeSet, VecDeque};
+mod copy;
+
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+pub use self::copy::LogCopy;
 use super::PortableDelta;
 use super::budget::{LogBudget, Share};
 use crate::causality::{Dot, Version};
@@ -213,31 +216,6 @@ impl<D: PortableDelta> Log<D> {
         new_events
     }
 
-    /// Returns the same as several deltas, which are decoded from a copy of their entries.
-    pub(crate) fn deltas_since(&self, seen: &Version, max_events: u64) -> impl Iterator<Item = D> + use<D> {
-        let (mut entries, mut names, mut last_names) = (Vec::new(), BTreeSet::new(), &[][..]);
-        for entry in self.tail(seen).filter(|entry| !seen.covers(&entry.events)) {
-            // Most entries use the same names as the one before.
-            if core::mem::replace(&mut last_names, &entry.names) != &entry.names[..] {
-                names.extend(entry.names.iter().copied());
-            }
-            let (events, bytes) = (entry.events.clone(), SmallVec::from(&entry.bytes[..]));
-            entries.push(Entry { events, bytes, names: Numbers::new(), ..*entry });
-        }
-        let mut directory = self.name_table.directory(&Vec::from_iter(names));
-        let coalesced = self.coalesced.as_ref().map(|delta| delta.without(seen));
-        let (mut entries, seen) = (entries.into_iter().peekable(), seen.clone());
-        let logged = core::iter::from_fn(move || {
-            let (mut delta, mut events) = (D::default(), 0_u64);
-            while let Some(entry) = entries.next_if(|next| next.is_combined || events < max_events.max(1)) {
-                delta.join(unseen(entry.read(&mut directory), &seen));
-                events = events.saturating_add(entry.count());
-            }
-            (events > 0).then_some(delta)
-        });
-        logged.chain(coalesced.filter(|delta| !delta.events().is_empty()))
-    }
-
     /// Returns the entries from the first one on that a peer at version `seen` lacks.
     fn tail(&self, seen: &Version) -> impl Iterator<Item = &Entry> + use<'_, D> {
         // Most peers lack only the end of the log, so the search for the first entry starts there.
@@ -373,7 +351,8 @@ impl<D> Log<D> {
     /// Removes up to `max` of the oldest deltas, as long as all their events are in `known`.
     pub(crate) fn drop_known(&mut self, known: &Version, max: u64) {
         // The length before the removal is the most that was needed since the last one.
-        let needed = self.entries.len().max(MIN_CAPACITY);
+        let needed =
+            self.entries.len().max(if self.share.is_some() { MIN_SHARED_CAPACITY } else { MIN_CAPACITY });
         if needed <= MAX_MOVED && self.entries.capacity() / 4 > needed {
             self.entries.shrink_to(2 * needed);
         }
@@ -383,6 +362,10 @@ impl<D> Log<D> {
             && let Some(entry) = self.entries.pop_front_if(|entry| known.covers(&entry.events))
         {
             self.forget(&entry);
+        }
+        // Each of many logs would keep the room for its longest backlog.
+        if self.share.is_some() && self.entries.is_empty() {
+            self.entries.shrink_to(MIN_SHARED_CAPACITY);
         }
     }
 
@@ -523,6 +506,14 @@ mod tests {
             log.entries.capacity()
         });
         assert!(capacities[0] >= 20_000 && capacities[1] <= 4 * MIN_CAPACITY, "{capacities:?}");
+    }
+
+    #[test]
+    fn a_log_with_a_budget_returns_its_memory_once_it_is_empty() {
+        let (mut log, _) = log(LogBounds::default(), 2_000);
+        log.share(&LogBudget::new(usize::MAX));
+        log.drop_known(&events(1, 2_000), u64::MAX);
+        assert!(log.entries.capacity() <= 2 * MIN_SHARED_CAPACITY, "{}", log.entries.capacity());
     }
 
     #[test]

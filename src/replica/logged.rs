@@ -3,7 +3,7 @@
 #[cfg(feature = "sim")]
 use alloc::vec::Vec;
 
-use super::{LogBounds, LogBudget, Replica, Replicated};
+use super::{LogBounds, LogBudget, LogCopy, Replica, Replicated};
 use crate::causality::Version;
 use crate::codec::Columns;
 use crate::codec::name_table::NameTable;
@@ -57,11 +57,8 @@ impl<D: Replicated> Replica<D> {
         self.reaches(seen).then(|| self.log.since(seen))
     }
 
-    /// Returns the same events in the order of the log, as deltas of about `max_events` events. Transactions and
-    /// [combined](Self::combine_since) deltas are not split.
-    ///
-    /// The call only copies their bytes. The iterator decodes them, and does not borrow the replica, so that can
-    /// be left to another thread.
+    /// Begins to copy the same events from the log, and copies about `max_bytes` of them. A delta counts for
+    /// at least 256 bytes. The copy does not borrow the replica, so another thread can decode it.
     ///
     /// ```
     /// use rejoin::replica::LogBounds;
@@ -73,15 +70,23 @@ impl<D: Replicated> Replica<D> {
     /// // The last 25 edits must arrive together.
     /// shop.combine_since(5);
     ///
-    /// let deltas = shop.deltas_since(&Version::new(), 4).expect("the log reaches back so far");
-    /// assert!(deltas.map(|delta| delta.events().dot_count()).eq([4, 26]));
+    /// let mut copy = shop.begin_log_copy(&Version::new(), 1_000).expect("the log reaches back so far");
+    /// while !copy.is_done() {
+    ///     // Edits between the steps are no part of the copy.
+    ///     shop.edit(|books| books.remove(&7));
+    ///     assert!(shop.continue_log_copy(&mut copy, 1_000));
+    /// }
+    /// assert!(copy.into_deltas(4).map(|delta| delta.events().dot_count()).eq([4, 26]));
     /// ```
-    pub fn deltas_since(
-        &self,
-        seen: &Version,
-        max_events: u64,
-    ) -> Option<impl Iterator<Item = DeltaOf<D>> + use<D>> {
-        self.reaches(seen).then(|| self.log.deltas_since(seen, max_events))
+    pub fn begin_log_copy(&self, seen: &Version, max_bytes: usize) -> Option<LogCopy<DeltaOf<D>>> {
+        let mut copy = self.reaches(seen).then(|| LogCopy::new(&self.log, seen))?;
+        self.continue_log_copy(&mut copy, max_bytes).then_some(copy)
+    }
+
+    /// Copies about `max_bytes` more. Returns false if the log has dropped some of the deltas meanwhile.
+    #[must_use]
+    pub fn continue_log_copy(&self, copy: &mut LogCopy<DeltaOf<D>>, max_bytes: usize) -> bool {
+        copy.step(&self.log, max_bytes)
     }
 
     /// Returns true if the log has every event that a replica at version `seen` lacks.

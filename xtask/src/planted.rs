@@ -30,8 +30,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 2: only writers publish lost events",
         "shard_sync.rs",
-        "|replica| deltas_since(replica, &held)",
-        "|replica| deltas_since(replica, if replica.version().last(replica.id()) == 0 { replica.version() } else { &held })",
+        "|replica| begin_copy(replica, &held)",
+        "|replica| begin_copy(replica, if replica.version().last(replica.id()) == 0 { replica.version() } else { &held })",
     ),
     (
         "rule 3: the pointer is not read after the tail",

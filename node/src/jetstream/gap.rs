@@ -26,21 +26,27 @@ const MAX_AUDITS: u32 = 5;
 /// The number of waits that may begin within that time. Deltas that are found shortly after others share theirs.
 const MAX_WAITS: u32 = 16;
 
-/// The message with a delta.
+/// A delta in a message. One message may have several, which a follower applies in separate steps.
 pub(super) struct Published<D: Content> {
-    /// The events of the publisher's previous delta, and those that it has found in the stream since.
+    /// The events of the delta before it in the message. For the first one, those of the publisher's previous message, and
+    /// those that it has found in the stream since.
     pub(super) after: Version,
     pub(super) delta: Delta<D>,
 }
 
 impl<D: Content> Published<D> {
-    pub(super) fn encode(after: Version, delta: &Delta<D>) -> Vec<u8> {
-        (after, Blob::from(delta.encode())).encode()
+    pub(super) fn encode<'a>(after: Version, deltas: impl IntoIterator<Item = &'a Delta<D>>) -> Vec<u8> {
+        (after, Vec::from_iter(deltas.into_iter().map(|delta| Blob::from(delta.encode())))).encode()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (after, delta) = <(Version, Blob)>::decode(bytes).ok()?;
-        Some(Published { after, delta: D::parse(&delta)? })
+    pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Self>> {
+        let (mut after, deltas) = <(Version, Vec<Blob>)>::decode(bytes).ok()?;
+        let parse = |bytes: &Blob| {
+            let delta: Delta<D> = D::parse(bytes)?;
+            let own = if D::NEEDS_CAUSAL_ORDER { delta.events().clone() } else { Version::new() };
+            Some(Published { after: std::mem::replace(&mut after, own), delta })
+        };
+        deltas.iter().map(parse).collect()
     }
 }
 

@@ -5,15 +5,21 @@ use std::time::Duration;
 
 use futures_util::stream::iter;
 use rejoin::codec::{Codec, Columns, Limits};
+use rejoin::replica::LogCopy;
 use rejoin::{Causal, Delta, Replica, Version};
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::buffer::Buffer;
 use super::stream::{Result, StreamError};
 
 /// The number of events from which on a delta takes no further transaction. A follower applies it in one step.
-const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 2_000 };
+const MAX_DELTA_EVENTS: u64 = if cfg!(test) { 4 } else { 1_000 };
+/// The bytes that one step copies from the log: a millisecond or two.
+const COPY_STEP_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
+/// The duration of a step in the event loop, with the wait for it, that lengthens the next step.
+const WAIT_PER_STEP: Duration = Duration::from_millis(10);
+const MAX_STEP_FACTOR: usize = 8;
 /// The time between two reads of the log while a snapshot is written.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -37,9 +43,10 @@ pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
     /// Takes a snapshot of a copy, of which the stream has a version.
     async fn snapshot(local: &impl Local<Data = Self>, held: Version) -> Result<Snapshot<'_, Self>> {
         let read = local.stored(move |replica| {
-            (replica.state().encode(), replica.version().clone(), deltas_since(replica, &held))
+            (replica.state().encode(), replica.version().clone(), begin_copy(replica, &held))
         });
-        let (bytes, version, deltas) = read.await?;
+        let (bytes, version, copy) = read.await?;
+        let deltas = finish_copy(local, copy).await?;
         Ok(Snapshot { bytes: Buffer::new(iter([Ok(bytes)])), version, deltas })
     }
 
@@ -60,8 +67,33 @@ pub(crate) struct Snapshot<'a, D: Content> {
 /// Deltas that are decoded as they are published, and so outside of the event loop.
 pub(super) type Deltas<D> = Box<dyn Iterator<Item = Delta<D>> + Send>;
 
-pub(super) fn deltas_since<D: Content>(replica: &Replica<D>, held: &Version) -> Option<Deltas<D>> {
-    Some(Box::new(replica.deltas_since(held, MAX_DELTA_EVENTS)?))
+/// Returns the number of usual steps that the next one takes together, given when the last one was requested. An iteration has
+/// one step, so short ones would starve behind long commands.
+pub(super) fn step_factor(requested_at: Instant) -> usize {
+    (requested_at.elapsed().div_duration_f64(WAIT_PER_STEP) as usize).clamp(1, MAX_STEP_FACTOR)
+}
+
+/// Begins to copy the deltas that the stream lacks. Returns `None` if the log does not have them.
+pub(super) fn begin_copy<D: Content>(replica: &Replica<D>, held: &Version) -> Option<LogCopy<Delta<D>>> {
+    replica.begin_log_copy(held, COPY_STEP_BYTES)
+}
+
+/// Copies the rest in further steps. After an outage there may be hundreds of thousands.
+pub(super) async fn finish_copy<L: Local>(
+    local: &L,
+    copy: Option<LogCopy<Delta<L::Data>>>,
+) -> Result<Option<Deltas<L::Data>>> {
+    let Some(mut copy) = copy else { return Ok(None) };
+    let mut factor = 1;
+    while !copy.is_done() {
+        let (max_bytes, requested_at) = (factor * COPY_STEP_BYTES, Instant::now());
+        // A failed copy returns too, so that the event loop does not free it.
+        let step =
+            move |replica: &mut Replica<L::Data>| (replica.continue_log_copy(&mut copy, max_bytes), copy);
+        let (true, longer) = local.stored(step).await? else { return Ok(None) };
+        (copy, factor) = (longer, step_factor(requested_at));
+    }
+    Ok(Some(Box::new(copy.into_deltas(MAX_DELTA_EVENTS))))
 }
 
 /// Copies the deltas after a version from the log as they are written, up to some bytes. The log is short, and if it
@@ -76,9 +108,10 @@ pub(super) async fn collect_deltas<L: Local>(
     loop {
         sleep(COLLECT_INTERVAL).await;
         let read = local.stored(move |replica| {
-            Some((deltas_since(replica, &version)?, replica.version().clone(), replica.logged_bytes()))
+            (begin_copy(replica, &version), replica.version().clone(), replica.logged_bytes())
         });
-        let Some((deltas, reached, bytes)) = read.await? else { return Ok(()) };
+        let (copy, reached, bytes) = read.await?;
+        let Some(deltas) = finish_copy(local, copy).await? else { return Ok(()) };
         if sender.send(deltas).is_err() || bytes.saturating_sub(*first.get_or_insert(bytes)) > max_bytes {
             return Ok(());
         }

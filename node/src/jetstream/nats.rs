@@ -55,7 +55,7 @@ use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::system::clock;
 
 /// The end of the description of a stream. Messages in another format would count as lost, and be purged.
-const FORMAT: &str = ", format 1";
+const FORMAT: &str = ", format 2";
 const ANNOUNCEMENTS: &str = "rejoin.announcements";
 /// The time after which a request has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -25,6 +25,8 @@ use crate::ticket::Ticket;
 /// engine's cost is per message, and a busy node would leave it no time for others.
 const WINDOW: Duration = Duration::from_millis(200);
 const BUSY: u64 = 600;
+/// The number of deltas that an iteration drops from the logs: about a millisecond of work.
+const MAX_FORGOTTEN: usize = 8_000;
 
 /// The shards of a node that has JetStream.
 pub(crate) struct ShardCache {
@@ -49,6 +51,8 @@ pub(crate) struct ShardCache {
     announcements: Backlog,
     /// The shards whose sync tasks are woken at the end of the window.
     lingering: BTreeSet<usize>,
+    /// The shards whose logs may have deltas that the stream has.
+    forgetting: BTreeSet<usize>,
     /// The number of writes in the previous window and in this one.
     writes: [u64; 2],
     window_end: Instant,
@@ -202,6 +206,7 @@ impl ShardCache {
             orders,
             announcements: Backlog::default(),
             lingering: BTreeSet::new(),
+            forgetting: BTreeSet::new(),
             writes: [0; 2],
             window_end: Instant::now(),
         };
@@ -283,9 +288,26 @@ impl ShardCache {
         }
     }
 
+    /// Drops some deltas from the logs that the stream has.
+    pub(crate) fn forget(&mut self, keys: &mut Keyspace) {
+        let mut left = MAX_FORGOTTEN;
+        while let Some(&root) = self.forgetting.first() {
+            if let Some(held) = self.loaded(root).and_then(|loaded| loaded.held.as_ref()) {
+                let replica = keys.replica_mut(root);
+                let (before, _) = replica.log_len();
+                replica.forget_at_most(held, left as u64);
+                left -= before - replica.log_len().0;
+            }
+            if left == 0 {
+                return;
+            }
+            self.forgetting.pop_first();
+        }
+    }
+
     /// Returns the longest time until the next iteration.
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        if !self.opened.is_empty() {
+        if !self.opened.is_empty() || !self.forgetting.is_empty() {
             return Some(Duration::ZERO);
         }
         if !self.waits.is_empty() {
@@ -503,11 +525,11 @@ impl ShardCache {
                 return ended.into_iter().for_each(|number| cluster.abandon(number, cause.clone()));
             }
             Report::Held(held) => {
+                (loaded.held, loaded.problem) = (Some(held), None);
                 // Only links would need these deltas again. An audit can use a snapshot.
                 if !holds_all {
-                    keys.replica_mut(root).forget(&held);
+                    self.forgetting.insert(root);
                 }
-                (loaded.held, loaded.problem) = (Some(held), None);
                 self.cached(root).is_unaudited = false;
             }
             Report::Skipped => self.counts.skipped += 1,

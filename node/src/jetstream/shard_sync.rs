@@ -24,7 +24,7 @@ use std::time::Duration;
 use futures_util::future::{ok, try_join_all};
 use futures_util::stream::iter;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use rejoin::{Delta, Lattice, Version};
+use rejoin::{Delta, Version};
 use tokio::sync::{Notify, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,7 +32,7 @@ use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
 use super::buffer::Buffer;
 use super::fragments::{Reassembly, split};
 use super::gap::{Gap, Published};
-use super::local::{Content, Deltas, Local, Report, deltas_since, has};
+use super::local::{Content, Deltas, Local, Report, begin_copy, finish_copy, has};
 use super::parts::read_part;
 use super::reservation::{Queue, Reservation};
 use super::stream::{Delivery, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, StreamError, Subject};
@@ -44,11 +44,13 @@ pub(crate) const MIN_TAIL_BYTES: u64 = 256 << 10;
 const MESSAGE: u64 = 1 << 10;
 /// The maximum number of messages that are applied together.
 const MAX_BATCH_MESSAGES: usize = 128;
-/// The [`cost`] at which a batch of deltas is applied.
-const MAX_BATCH_BYTES: usize = 128 << 10;
-/// A delta takes as many events again for each such time that the one before has needed. Distant servers would otherwise
+/// The maximum [`cost`] of a batch of several deltas.
+const MAX_BATCH_EVENTS: u128 = 1_000;
+/// The bytes of a delta that take as long as an event. Large values are only copied.
+const BYTES_PER_EVENT: usize = 4 << 10;
+/// A message takes another delta for each such time that the one before has needed. Distant servers would otherwise
 /// fall behind the writers.
-const DELTA_INTERVAL: Duration = Duration::from_millis(20);
+const DELTA_INTERVAL: Duration = Duration::from_millis(5);
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 8;
 /// The time within which all servers know of a new subscription.
@@ -200,6 +202,7 @@ pub(crate) async fn is_held<S: Stream>(
                 .filter_map(|delta| fragments.push(delta.sequence, delta.payload, latest));
             deltas
                 .filter_map(|bytes| Published::<Keys>::decode(&bytes))
+                .flatten()
                 .for_each(|published| missing.subtract(published.delta.events()));
         }
     }
@@ -219,9 +222,9 @@ pub(crate) async fn is_intact<D: Content>(
     })
 }
 
-/// Returns the time to apply a delta, in bytes of small writes. Large values are only copied.
-fn cost(bytes: usize, events: &Version) -> usize {
-    (bytes as u128 / 32 + events.dot_count() * 64).min(bytes as u128) as usize
+/// Returns the time to apply a delta, as a number of events.
+fn cost(bytes: usize, events: &Version) -> u128 {
+    events.dot_count() + (bytes / BYTES_PER_EVENT) as u128
 }
 
 /// The knowledge about a shard in the stream, for one round.
@@ -543,37 +546,45 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Applies the next deltas, each with its sequence number. Returns the number of those that it
     /// has skipped.
     async fn apply(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
-        let (mut deltas, mut bytes, mut skipped) = (Vec::new(), 0, 0);
+        let (mut batch, mut spent, mut skipped) = (Vec::new(), 0, 0);
         for (sequence, payload) in messages {
-            self.cursor = sequence;
-            self.tail += MESSAGE + payload.len() as u64;
-            if payload.is_empty() {
-                self.gap.request = sequence;
-            } else if !self.own.remove(&sequence)
-                && !self.reservations.push(&payload)
-                && let Some(payload) = self.fragments.push(sequence, payload, self.latest)
-            {
-                match Published::decode(&payload) {
-                    // An audit finds little else, and need not burden the event loop.
-                    Some(Published { after, delta })
-                        if self.known.covers(delta.events()) && self.held.covers(&after) =>
-                    {
-                        self.held.union(delta.events());
-                    }
-                    Some(published) => {
-                        bytes += cost(payload.len(), published.delta.events());
-                        deltas.push((sequence, published));
-                    }
-                    None => skipped += 1,
+            let Some(payload) = self.take_message(sequence, payload) else { continue };
+            let Some(deltas) = Published::decode(&payload).filter(|deltas| !deltas.is_empty()) else {
+                skipped += 1;
+                continue;
+            };
+            let bytes = payload.len() / deltas.len();
+            for published in deltas {
+                let events = published.delta.events();
+                // An audit finds little else, and need not burden the event loop.
+                if self.known.covers(events) && self.held.covers(&published.after) {
+                    self.held.union(events);
+                    continue;
                 }
-            }
-            // A long tail would pause the clients.
-            if bytes >= MAX_BATCH_BYTES {
-                skipped += self.apply_batch(std::mem::take(&mut deltas)).await?;
-                bytes = 0;
+                // A long tail would pause the clients.
+                if spent + cost(bytes, events) > MAX_BATCH_EVENTS {
+                    skipped += self.apply_batch(std::mem::take(&mut batch)).await?;
+                    spent = 0;
+                }
+                spent += cost(bytes, events);
+                batch.push((sequence, published));
             }
         }
-        Ok(skipped + self.apply_batch(deltas).await?)
+        Ok(skipped + self.apply_batch(batch).await?)
+    }
+
+    /// Passes the next message. Returns its payload if it has, or completes, the deltas of another node.
+    fn take_message(&mut self, sequence: u64, payload: Vec<u8>) -> Option<Vec<u8>> {
+        self.cursor = sequence;
+        self.tail += MESSAGE + payload.len() as u64;
+        if payload.is_empty() {
+            self.gap.request = sequence;
+            return None;
+        }
+        if self.own.remove(&sequence) || self.reservations.push(&payload) {
+            return None;
+        }
+        self.fragments.push(sequence, payload, self.latest)
     }
 
     /// Applies deltas in one step, except those after a gap (rule 17). Returns the number of those that were refused.
@@ -678,28 +689,29 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// (rule 2). Returns false if that takes a snapshot: they are much of the shard, or not in the log.
     async fn publish(&mut self) -> Result<bool> {
         let held = self.held.clone();
-        let deltas = self.local.stored(move |replica| deltas_since(replica, &held)).await?;
-        self.append_all(deltas).await
+        let copy = self.local.stored(move |replica| begin_copy(replica, &held)).await?;
+        self.append_all(finish_copy(self.local, copy).await?).await
     }
 
     async fn append_all(&mut self, deltas: Option<Deltas<L::Data>>) -> Result<bool> {
         let Some(mut deltas) = deltas else { return Ok(false) };
-        let mut more = 0;
-        while let Some(mut delta) = deltas.next() {
-            deltas.by_ref().take(more).for_each(|next| _ = delta.join(next));
-            let begun = Instant::now();
-            if !self.append(delta).await? {
+        let mut count = 1;
+        loop {
+            let (message, begun) = (Vec::from_iter(deltas.by_ref().take(count)), Instant::now());
+            if message.is_empty() {
+                return Ok(true);
+            }
+            if !self.append(&message).await? {
                 return Ok(false);
             }
-            more = begun.elapsed().div_duration_f64(DELTA_INTERVAL) as usize;
+            count = 1 + begun.elapsed().div_duration_f64(DELTA_INTERVAL) as usize;
         }
-        Ok(true)
     }
 
-    async fn append(&mut self, delta: Delta<L::Data>) -> Result<bool> {
+    async fn append(&mut self, deltas: &[Delta<L::Data>]) -> Result<bool> {
         let after =
             if L::Data::NEEDS_CAUSAL_ORDER { self.held.difference(&self.named) } else { Version::new() };
-        let payload = Published::encode(after, &delta);
+        let payload = Published::encode(after, deltas);
         let is_large = payload.len() > MAX_MESSAGE_BYTES;
         if is_large && self.pointer.as_ref().is_none_or(|pointer| pointer.size < 2 * payload.len() as u64) {
             return Ok(false);
@@ -719,7 +731,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             return Err(StreamError::VoidDelta);
         }
         self.named = self.held.clone();
-        self.held.union(delta.events());
+        deltas.iter().for_each(|delta| _ = self.held.union(delta.events()));
         self.gap.fill(&self.held);
         Ok(true)
     }

@@ -21,6 +21,7 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::node::{Node, Shard};
+use super::fragments::Reassembly;
 use super::gap::Published;
 use super::stream::{
     Delivery, Info, JetStream, MAX_BUFFERED_BYTES, Message, Pace, Pointer, Result, Stream, StreamError,
@@ -82,11 +83,14 @@ impl Servers {
     /// Returns the events of a shard that its pointer and its tail name.
     pub(crate) fn version(&self, shard: usize) -> Version {
         let state = self.state();
-        let pointer = state.messages(shard, Subject::Pointer).next_back().and_then(Pointer::decode);
-        let Pointer { covers, mut version, .. } = pointer.unwrap_or_default();
+        let pointer = state.messages(shard, Subject::Pointer).next_back();
+        let latest = pointer.map_or(0, |message| message.sequence);
+        let Pointer { covers, mut version, .. } = pointer.and_then(Pointer::decode).unwrap_or_default();
         let tail = state.messages(shard, Subject::Delta).filter(|message| message.sequence > covers);
-        for Published { delta, .. } in tail.filter_map(|message| Published::<Keys>::decode(&message.payload))
-        {
+        let mut fragments = Reassembly::default();
+        let whole =
+            tail.filter_map(|message| fragments.push(message.sequence, message.payload.clone(), latest));
+        for Published { delta, .. } in whole.filter_map(|bytes| Published::<Keys>::decode(&bytes)).flatten() {
             version.union(delta.events());
         }
         version

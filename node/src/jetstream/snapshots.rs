@@ -8,7 +8,7 @@ use rejoin::{Causal, Replica, Version};
 use tokio::time::{Instant, sleep};
 
 use super::buffer::Buffer;
-use super::local::{Content, Local, Snapshot, deltas_since, has, join_at_once};
+use super::local::{Content, Local, Snapshot, begin_copy, finish_copy, has, join_at_once, step_factor};
 use super::stream::{Result, StreamError};
 use crate::keyspace::entry::Keys;
 use crate::keyspace::slices::SHARD_SLICE_BYTES;
@@ -19,17 +19,6 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_WHOLE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// The bytes of the length of a slice.
 const PREFIX_BYTES: usize = size_of::<u32>();
-
-/// The duration of a step in the event loop, with the wait for it, that adds a slice to the next step.
-const WAIT_PER_SLICE: Duration = Duration::from_millis(10);
-const MAX_STEP_BYTES: usize = 8 * SHARD_SLICE_BYTES;
-
-/// Returns the size beyond which a step takes no further slice, given when the last one was requested. An iteration has
-/// one step, so with single slices a snapshot would starve behind long commands.
-fn step_bytes(requested_at: Instant) -> usize {
-    let slices = requested_at.elapsed().div_duration_f64(WAIT_PER_SLICE) as usize;
-    slices.saturating_mul(SHARD_SLICE_BYTES).min(MAX_STEP_BYTES)
-}
 
 /// Returns one slice or more; `None` if the snapshot was given up.
 fn next_slices(
@@ -81,16 +70,17 @@ impl Content for Keys {
     }
 
     async fn snapshot(local: &impl Local<Data = Keys>, held: Version) -> Result<Snapshot<'_, Keys>> {
-        let (snapshot, version, deltas) = loop {
+        let (snapshot, version, copy) = loop {
             let held = held.clone();
             let begin = move |replica: &mut Replica<Keys>| {
-                Some((replica.snapshot()?, replica.version().clone(), deltas_since(replica, &held)))
+                Some((replica.snapshot()?, replica.version().clone(), begin_copy(replica, &held)))
             };
             match local.stored(begin).await? {
                 Some(running) => break running,
                 None => sleep(POLL_INTERVAL).await,
             }
         };
+        let deltas = finish_copy(local, copy).await?;
         let slices = try_unfold((snapshot, 0), move |(mut snapshot, max)| async move {
             if snapshot.is_done() {
                 return Ok(None);
@@ -98,7 +88,10 @@ impl Content for Keys {
             let requested_at = Instant::now();
             let (bytes, snapshot) =
                 local.merge(move |replica| (next_slices(replica, &mut snapshot, max), snapshot)).await?;
-            Ok(Some((bytes.ok_or(StreamError::Interrupted)?, (snapshot, step_bytes(requested_at)))))
+            Ok(Some((
+                bytes.ok_or(StreamError::Interrupted)?,
+                (snapshot, SHARD_SLICE_BYTES * step_factor(requested_at)),
+            )))
         });
         Ok(Snapshot { bytes: Buffer::new(slices), version, deltas })
     }
@@ -136,7 +129,7 @@ impl Content for Keys {
                 Some(join)
             };
             let Some(continued) = local.merge(add).await? else { return Ok(false) };
-            (join, max) = (continued, step_bytes(requested_at));
+            (join, max) = (continued, SHARD_SLICE_BYTES * step_factor(requested_at));
         }
         if join.version().is_none() && !join.is_over() {
             return Ok(false);

@@ -19,7 +19,7 @@ use super::fragments::split;
 use super::gap::Published;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
 use super::snapshots::with_length;
-use super::stream::{MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
+use super::stream::{MAX_BUFFERED_BYTES, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Message, Pointer, Subject};
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::Sharding;
 
@@ -351,7 +351,7 @@ fn the_writes_during_a_slow_snapshot_take_no_further_one() {
 /// Returns the two fragments of a write that no node of the test has.
 fn fragments_of(key: &str) -> [Vec<u8>; 2] {
     let delta = opening(&Servers::new(), RARELY).1.write(key, &vec![b'x'; MAX_MESSAGE_BYTES]);
-    split(Published::encode(Version::new(), &delta)).try_into().unwrap()
+    split(Published::encode(Version::new(), [&delta])).try_into().unwrap()
 }
 
 #[test]
@@ -582,10 +582,26 @@ fn a_node_returns_after_an_hour_in_which_its_tail_was_purged() {
 }
 
 #[test]
+fn a_follower_applies_the_long_message_after_a_slow_one_in_short_steps() {
+    simulate(async |servers| {
+        let ((node, writer), (_node, follower)) =
+            (following(servers, RARELY).await, following(servers, RARELY).await);
+        node.connection.line().stalled = Some(Operation::Append);
+        (0..5_000).for_each(|key| _ = writer.write(&key.to_string(), b""));
+        sleep(4 * SECOND).await;
+        node.connection.line().stalled = None;
+        within(SECOND, || keys(&follower).len() == 5_000).await;
+        let lens = |message: &Message| Published::<Keys>::decode(&message.payload).map(|deltas| deltas.len());
+        assert!(servers.state().messages(0, Subject::Delta).filter_map(lens).max() > Some(500));
+        assert!((500..=1_000).contains(&follower.max_step.get()), "{:?}", follower.max_step);
+    });
+}
+
+#[test]
 fn garbage_among_the_deltas_is_skipped_and_repeated_ones_change_nothing() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, RARELY).await;
-        let old = Published::encode(Version::new(), &oslo.write("a", b"old"));
+        let old = Published::encode(Version::new(), [&oslo.write("a", b"old")]);
         write(&oslo, "a", 1).await;
         for payload in [vec![0], vec![0xff; 40], old[..old.len() - 1].to_vec(), old] {
             servers.state().append(0, Subject::Delta, payload);

@@ -25,6 +25,8 @@ const MAX_SYNC_DELAY: u64 = 50;
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
+/// The same for each of several shards. However small they are, each snapshot takes a file and some fsyncs.
+const LOG_BYTES_PER_SHARD: u64 = 128 << 10;
 /// The number of events after which a shorter log gets one too, since a start replays each.
 const MAX_LOG_EVENTS: u64 = 1_000_000;
 
@@ -106,9 +108,10 @@ impl Disk {
             // Otherwise a client would be the first to find a damaged shard.
             folder.verify().map_err(clear)?;
         }
-        if sharding.count() == 1 {
-            folder.set_min_log_bytes(MIN_LOG_BYTES);
-        }
+        folder.set_min_log_bytes(match sharding.count() as u64 {
+            1 => MIN_LOG_BYTES,
+            shards => (shards * LOG_BYTES_PER_SHARD).clamp(MIN_LOG_BYTES / 16, MIN_LOG_BYTES),
+        });
         // Only a single shard gets other bounds afterwards.
         if let Some(memory) = memory.filter(|_| sharding.count() == 1) {
             // The peers of a cache lack at most a fortieth of its limit.
@@ -141,6 +144,10 @@ impl Disk {
         is_lazy: bool,
         ids: fn() -> ReplicaId,
     ) -> Result<(Self, Keyspace), FolderError> {
+        // After a restart, most shards with records in the logs stay closed for a while.
+        if is_lazy {
+            folder.expect_slices();
+        }
         let mut keys = if is_lazy { Keyspace::unloaded(sharding) } else { Keyspace::new(sharding) };
         for root in keys.loaded().members().to_vec() {
             keys.load(root, folder.recover_with_ids(&name(root), ids)?);

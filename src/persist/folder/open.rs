@@ -115,6 +115,7 @@ impl Folder {
             least: SMALL,
             spare: 0,
             log_bounds: LogBounds::default(),
+            expects_slices: false,
             due: BTreeSet::new(),
             saving: None,
             owed: 0,
@@ -290,6 +291,7 @@ impl Folder {
         }
         (root.found, root.slices, root.bytes) = (Vec::new(), Vec::new(), meter.total);
         root.mark = replica.durable.mark();
+        root.uses_slices = self.expects_slices;
         root.recoveries += 1;
         self.snapshots += root.snapshot.as_ref().map_or(0, |(.., len)| *len);
         replica

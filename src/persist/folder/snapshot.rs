@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::frames::{self, Kind, Writer};
 use super::names::escaped;
-use super::{Folder, FolderError, MAX_AHEAD_BYTES, Root, SMALL, SNAPSHOT, TEMPORARY};
+use super::{FILE_COST, Folder, FolderError, MAX_AHEAD_BYTES, Root, SMALL, SNAPSHOT, TEMPORARY};
 use crate::codec::Codec;
 use crate::codec::range::FACT_COST;
 use crate::persist::record::WHOLE;
@@ -213,6 +213,7 @@ impl Folder {
                 let Some(claim) = (!is_staging).then(|| capture(replica)).flatten() else { return Ok(mark) };
                 let record = replica.empty_record(mark.series.records);
                 (mark, self.owed) = (self.write(name, &record)?, self.owed.max(work));
+                self.ahead += FILE_COST;
                 self.begin_saving(name, claim, record)?
             }
         };
@@ -401,6 +402,59 @@ mod tests {
             }
             assert!(expected.contains(&steps), "{steps} steps with {spare} bytes");
         }
+    }
+
+    /// Returns a replica with a text that is stored.
+    fn written(folder: &mut Folder, name: &str) -> Texts {
+        let mut texts: Texts = folder.recover(name).unwrap();
+        texts.use_slices(16 << 10);
+        texts.edit_at(1, |all| all.entry(0).set(name.into()));
+        folder.store(name, &mut texts).unwrap();
+        texts
+    }
+
+    #[test]
+    fn many_small_snapshots_are_spread_over_several_syncs() {
+        let mut folder = Folder::on(Box::new(SimulatedDisk::default()), Durability::Always).unwrap();
+        let names: Vec<String> = (0..40).map(|n| format!("{n}")).collect();
+        let mut all: Vec<Texts> = names.iter().map(|name| written(&mut folder, name)).collect();
+        folder.least = 0;
+        folder.rotate("").unwrap();
+        folder.least = u64::MAX;
+        let mut due = names.len();
+        while due > 0 {
+            names.iter().zip(&mut all).for_each(|(name, texts)| _ = folder.append(name, texts).unwrap());
+            folder.sync().unwrap();
+            let saved = core::mem::replace(&mut due, folder.due.len()) - due;
+            assert!((1..=5).contains(&saved), "{saved}");
+        }
+    }
+
+    #[test]
+    fn with_slices_the_records_of_a_closed_replica_stay_in_their_log() {
+        let disk = SimulatedDisk::default();
+        written(&mut Folder::open_simulated(&disk).unwrap(), "closed");
+        let mut folder = Folder::open_simulated(&disk.crash(|len| len)).unwrap();
+        folder.expect_slices();
+        folder.least = 1_000;
+        let (first, mut busy) = (*folder.logs.keys().next().unwrap(), written(&mut folder, "busy"));
+        let mut fill = |folder: &mut Folder| {
+            for n in 0..100 {
+                busy.edit_at(2, |all| all.entry(0).set(format!("{n:200}")));
+                folder.store("busy", &mut busy).unwrap();
+            }
+        };
+        fill(&mut folder);
+        let has_closed = |log: &super::super::Log| log.roots.contains("closed");
+        assert!(has_closed(&folder.logs[&first]) && folder.logs.len() <= 3 && folder.last_log() > first + 9);
+
+        let mut closed: Texts = folder.recover("closed").unwrap();
+        assert_eq!(closed.get(&0).and_then(LwwRegister::get).map(String::as_str), Some("closed"));
+        closed.use_slices(16 << 10);
+        fill(&mut folder);
+        assert!(folder.due_snapshots().any(|name| name == "closed"));
+        folder.store("closed", &mut closed).unwrap();
+        assert!(!folder.logs.contains_key(&first));
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub const ROWS: &[Row] = &[
         },
     ),
     row(
-        "Replica::use_slices snapshot next_slice log_position deltas_since combine_since compact_since, Snapshot::is_done, Causal::from_slices",
+        "Replica::use_slices snapshot next_slice log_position begin_log_copy continue_log_copy combine_since compact_since, LogCopy::is_done into_deltas, Snapshot::is_done, Causal::from_slices",
         "n keys, each replaced during the snapshot",
         |order| {
             let mut replica = sliced(0, order);
@@ -137,7 +137,11 @@ pub const ROWS: &[Row] = &[
                 replica.edit_at(0, |keys| keys.entry(n).reset());
                 slices.extend((n % 8 == 0).then(|| replica.next_slice(&mut snapshot)).flatten());
             });
-            measured(|| replica.deltas_since(&seen, 8).expect("the log has them").count());
+            measured(|| {
+                let mut copy = replica.begin_log_copy(&seen, 0).expect("the log has them");
+                while !copy.is_done() && replica.continue_log_copy(&mut copy, 1 << 12) {}
+                copy.into_deltas(8).count()
+            });
             measured(|| {
                 (
                     replica.combine_since(start),
@@ -222,7 +226,7 @@ pub const ROWS: &[Row] = &[
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
          verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving \
-         due_snapshots repair compact_some begin_recovery recover_some set_log_bounds fmt, PartialRecovery::fmt",
+         due_snapshots repair compact_some begin_recovery recover_some set_log_bounds expect_slices fmt, PartialRecovery::fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -245,6 +249,7 @@ pub const ROWS: &[Row] = &[
                 folder.on_snapshot(|_, _| ());
                 folder.set_min_log_bytes(4 << 20);
                 folder.set_log_bounds(LogBounds::default());
+                folder.expect_slices();
                 folder.verify().expect("a folder");
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");

@@ -72,6 +72,7 @@ impl Node {
             has_failed: Cell::default(),
             skipped: Cell::default(),
             delay: Cell::default(),
+            max_step: Cell::default(),
         });
         let (breaker, tasks) = &self.streams[stream_of(number)];
         _ = tasks.send(shard.clone().run(breaker.clone()).boxed_local());
@@ -118,6 +119,8 @@ pub(crate) struct Shard {
     pub(in crate::jetstream) skipped: Cell<u64>,
     /// The time for which each step waits for a busy event loop.
     pub(in crate::jetstream) delay: Cell<Duration>,
+    /// The most events that one step has added.
+    pub(in crate::jetstream) max_step: Cell<u128>,
 }
 
 impl Shard {
@@ -186,7 +189,9 @@ impl Local for Shard {
     async fn merge<R>(&self, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
         self.await_turn().await;
         let replica = &mut *self.replica.borrow_mut();
+        let before = replica.version().dot_count();
         let result = merge(replica);
+        self.max_step.update(|max| max.max(replica.version().dot_count() - before));
         // The first call drops the work that was given up.
         replica.work(0);
         while replica.has_work() {

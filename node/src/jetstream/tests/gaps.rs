@@ -52,9 +52,10 @@ fn rule_17_a_gap_behind_a_repaired_one_has_its_own_request() {
         drop(following(servers, RARELY).await);
         let elsewhere = opening(&Servers::new(), RARELY).1;
         let [a, b, c, d] = ["a", "b", "c", "d"].map(|key| elsewhere.write(key, b"1"));
-        let [b, d] = [(&a, b), (&c, d)].map(|(lost, later)| Published::encode(lost.events().clone(), &later));
+        let [b, d] =
+            [(&a, b), (&c, d)].map(|(lost, later)| Published::encode(lost.events().clone(), [&later]));
         // The first gap has had its request and its repair.
-        for payload in [b.clone(), Vec::new(), Published::encode(Version::new(), &a), b, d] {
+        for payload in [b.clone(), Vec::new(), Published::encode(Version::new(), [&a]), b, d] {
             servers.state().append(0, Subject::Delta, payload);
         }
         let _rome = following(servers, RARELY).await;
@@ -70,7 +71,7 @@ fn rule_17_a_loss_during_a_gap_has_its_own_request() {
         sleep(10 * SECOND).await;
         let elsewhere = opening(&Servers::new(), RARELY).1;
         let [lost, later] = ["x", "y"].map(|key| elsewhere.write(key, b"1"));
-        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
+        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), [&later]));
         sleep(10 * SECOND).await;
         assert_eq!(requests(servers), 2);
     });
@@ -82,7 +83,7 @@ fn rule_17_a_lost_write_that_comes_by_a_link_ends_the_wait() {
         let (_node, rome) = following(servers, RARELY).await;
         let elsewhere = opening(&Servers::new(), RARELY).1;
         let [lost, later] = ["a", "b"].map(|key| elsewhere.write(key, b"1"));
-        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
+        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), [&later]));
         sleep(10 * SECOND).await;
         assert!(keys(&rome).is_empty());
         rome.replica.borrow_mut().apply(lost);
@@ -128,7 +129,7 @@ fn rule_17_a_later_gap_has_a_wait_of_its_own() {
         sleep(4 * TIMES.audit).await;
         let elsewhere = opening(&Servers::new(), RARELY).1;
         let [lost, later] = ["x", "y"].map(|key| elsewhere.write(key, b"1"));
-        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), &later));
+        servers.state().append(0, Subject::Delta, Published::encode(lost.events().clone(), [&later]));
         sleep(4 * TIMES.audit).await;
         assert_eq!(keys(&rome), ["b", "c"]);
         within(3 * TIMES.audit, || keys(&rome) == ["b", "c", "y"]).await;
