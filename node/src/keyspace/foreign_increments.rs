@@ -280,7 +280,6 @@ impl Keyspace {
 mod tests {
     use super::*;
     use crate::keyspace::sharding::Sharding;
-    use crate::keyspace::types::zset::Condition;
 
     #[test]
     fn a_hot_counter_is_searched_by_its_writers() {
@@ -309,6 +308,8 @@ mod tests {
     #[cfg(debug_assertions)]
     #[test]
     fn a_large_key_is_searched_again_only_after_more_increments_than_it_has_suspects() {
+        use crate::keyspace::types::zset::Condition;
+
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
         [&mut oslo, &mut lima].into_iter().for_each(Keyspace::keep_logs);
         let mut after = |write: fn(&mut Keyspace, &[u8]), members: std::ops::Range<u16>| {
