@@ -107,6 +107,9 @@ impl ShardCache {
             }
             memory.tidy();
         }
+        if is_tick || memory.cache.is_shedding {
+            memory.cache.is_shedding = memory.shed();
+        }
     }
 
     /// Returns the copy of a shard on the disk, unless the shard is in memory.
@@ -251,6 +254,19 @@ impl Memory<'_> {
         }
     }
 
+    /// Closes a shard that needs no wait for the stream, if the data alone exceeds the limit. Returns true if the next iteration
+    /// should go on. After an outage all shards take the writes of other nodes at once, and outgrow one close at each tick.
+    fn shed(&mut self) -> bool {
+        if self.limit.is_none_or(|limit| allocated() <= limit) || self.loaded().nth(1).is_none() {
+            return false;
+        }
+        if self.disk.is_closing() {
+            return self.disk.failed_close().is_none() && self.keys.disk_error().is_none();
+        }
+        let victim = self.victim_among(|shard, loaded| self.is_clean(shard, loaded));
+        victim.is_some_and(|shard| self.close(shard).unwrap_or(false))
+    }
+
     /// Returns true if the process takes more than a part of its limit.
     fn uses(&self, percent: u64) -> bool {
         self.limit.is_some_and(|limit| resident() > limit / 100 * percent)
@@ -263,12 +279,17 @@ impl Memory<'_> {
 
     /// Returns the shard to close next. There is none while the disk fails.
     fn victim(&self) -> Option<usize> {
+        self.victim_among(|_, _| true)
+    }
+
+    fn victim_among(&self, is_candidate: impl Fn(usize, &Loaded) -> bool) -> Option<usize> {
         let removing = self.keys.shards_with_removals()?;
         let may_close = |(shard, loaded): &(usize, &Loaded)| {
             let is_free =
                 Arc::strong_count(&self.cache.all[*shard].holders) == 1 && !removing.contains(shard);
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
             is_free
+                && is_candidate(*shard, loaded)
                 && !is_stuck
                 && !self.keys.is_busy(*shard)
                 && self.keys.disk_error().is_none()

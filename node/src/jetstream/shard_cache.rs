@@ -43,6 +43,8 @@ pub(crate) struct ShardCache {
     pub(super) waits: VecDeque<Wait>,
     /// The allocated bytes at which memory has become short; 0 while it is not.
     pub(super) high_water: u64,
+    /// True while each iteration closes a shard, since the data exceeds the limit for memory.
+    pub(crate) is_shedding: bool,
     /// The streams whose breaker is open, with the reasons.
     problems: BTreeMap<usize, StreamError>,
     /// The last problem that was printed.
@@ -201,6 +203,7 @@ impl ShardCache {
             all: (0..=keys.shards().len()).map(|_| CachedShard::default()).collect(),
             waits: VecDeque::new(),
             high_water: 0,
+            is_shedding: false,
             problems: BTreeMap::new(),
             logged_problem: None,
             orders,
@@ -307,7 +310,7 @@ impl ShardCache {
 
     /// Returns the longest time until the next iteration.
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        if !self.opened.is_empty() || !self.forgetting.is_empty() {
+        if !self.opened.is_empty() || !self.forgetting.is_empty() || self.is_shedding {
             return Some(Duration::ZERO);
         }
         if !self.waits.is_empty() {

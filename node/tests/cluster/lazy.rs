@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -274,6 +274,19 @@ fn a_node_near_its_limit_keeps_most_shards_open() {
     // A shard may be closed in each tick, which would leave less than half.
     std::thread::sleep(Duration::from_secs(4));
     assert!(metric(&node, "open_shards") > 40);
+}
+
+#[test]
+fn a_node_whose_data_exceeds_its_limit_closes_several_shards_in_a_tick() {
+    let engine = Engine::start("shed");
+    let (node, mut client) = engine.node_with("--shards 256");
+    (0..1_000).for_each(|n| _ = client.ask(&format!("SET {n} x")));
+    publish(&node);
+    let (open, begun) = (metric(&node, "open_shards"), Instant::now());
+    client.ask("CONFIG SET maxmemory 1");
+    eventually(|| if metric(&node, "open_shards") == 1 { Ok(()) } else { Err("shards are open".into()) });
+    assert!(begun.elapsed() < (open as u32 - 2) * Duration::from_millis(100), "{open} shards");
+    assert_eq!(client.ask("GET 7"), "x");
 }
 
 #[test]
