@@ -233,6 +233,9 @@ const SMALL: u64 = 4 << 20;
 /// The value of [`Folder::ahead`] from which on due snapshots wait.
 const MAX_AHEAD_BYTES: u64 = 512 << 10;
 
+/// The number of logs that may stay for replicas with slices that are not recovered.
+const MAX_KEPT_LOGS: usize = 4;
+
 /// The cost of creating, syncing and renaming the file of a snapshot in slices, in bytes.
 const FILE_COST: u64 = 128 << 10;
 
@@ -328,10 +331,17 @@ impl Folder {
 
     /// Declares that the replicas which are recovered from now on will [use slices](Replica::use_slices).
     ///
-    /// The records of idle replicas are then never copied, which reads the old logs in one step. Instead their snapshots
-    /// become [due](Self::due_snapshots). A log with records of a replica that is not recovered stays until it is.
-    pub fn expect_slices(&mut self) {
+    /// No [`append`](Self::append) then copies the records of idle replicas, which reads the old logs in one step. Instead their
+    /// snapshots become [due](Self::due_snapshots). A log with records of a replica that is not recovered stays until it is, or
+    /// until this call finds more than four logs, and copies those records.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    pub fn expect_slices(&mut self) -> Result<(), FolderError> {
         self.expects_slices = true;
+        let has_many = self.logs.len() > MAX_KEPT_LOGS;
+        self.carry_over(|_, root| has_many && root.mark.is_none())
     }
 
     /// Sets the bounds of the in-memory [log](Replica::keep_log) with which replicas are
@@ -440,11 +450,9 @@ impl Folder {
             self.abandon_saving(|_| true);
             self.begin_log()?;
             if is_full {
-                if self.expects_slices {
-                    self.carried = 0;
-                } else {
-                    self.carry_over(name)?;
-                }
+                // These have written no snapshot since it was due.
+                let may_copy = !self.expects_slices;
+                self.carry_over(|other, root| may_copy && other != name && (root.must_save || root.is_due))?;
                 // A replica that receives a large state writes no snapshot meanwhile, so the logs double.
                 self.carried += if self.due.is_empty() { 0 } else { self.grown.min(u64::MAX >> 8) * 2 };
             }

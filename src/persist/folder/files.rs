@@ -58,13 +58,9 @@ impl Folder {
         self.disk.overwrite(&self.writer.head())
     }
 
-    /// Copies the records of idle replicas, which have written no snapshot since it was due, into
-    /// the present log. The old logs would have to stay for them. The replica `but` is about to be
-    /// saved.
-    pub(super) fn carry_over(&mut self, but: &str) -> Result<(), FolderError> {
-        let is_idle = |name: &&String| {
-            *name != but && self.roots.get(*name).is_some_and(|root| root.must_save || root.is_due)
-        };
+    /// Copies the records of idle replicas into the present log. The old logs would have to stay for them.
+    pub(super) fn carry_over(&mut self, is_idle: impl Fn(&str, &Root) -> bool) -> Result<(), FolderError> {
+        let is_idle = |name: &&String| self.roots.get(*name).is_some_and(|root| is_idle(name, root));
         let roots = self.logs.values().flat_map(|log| &log.roots);
         let mut idle: BTreeSet<String> = roots.filter(is_idle).cloned().collect();
         self.carried = 0;

@@ -435,7 +435,7 @@ mod tests {
         let disk = SimulatedDisk::default();
         written(&mut Folder::open_simulated(&disk).unwrap(), "closed");
         let mut folder = Folder::open_simulated(&disk.crash(|len| len)).unwrap();
-        folder.expect_slices();
+        folder.expect_slices().unwrap();
         folder.least = 1_000;
         let (first, mut busy) = (*folder.logs.keys().next().unwrap(), written(&mut folder, "busy"));
         let mut fill = |folder: &mut Folder| {
@@ -455,6 +455,24 @@ mod tests {
         assert!(folder.due_snapshots().any(|name| name == "closed"));
         folder.store("closed", &mut closed).unwrap();
         assert!(!folder.logs.contains_key(&first));
+    }
+
+    #[test]
+    fn closed_replicas_keep_few_logs_over_many_starts() {
+        let mut disk = SimulatedDisk::default();
+        for start in 0..40 {
+            let mut folder = Folder::open_simulated(&disk).unwrap();
+            folder.expect_slices().unwrap();
+            assert!(folder.logs.len() <= 4 && folder.roots.values().all(|root| !root.must_save), "{start}");
+            written(&mut folder, &format!("{start}"));
+            disk = disk.crash(|len| len);
+        }
+        let mut folder = Folder::open_simulated(&disk).unwrap();
+        folder.expect_slices().unwrap();
+        for name in (0..40).map(|start| format!("{start}")) {
+            let texts: Texts = folder.recover(&name).unwrap();
+            assert_eq!(texts.get(&0).and_then(LwwRegister::get), Some(&name));
+        }
     }
 
     #[test]

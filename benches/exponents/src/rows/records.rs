@@ -249,7 +249,7 @@ pub const ROWS: &[Row] = &[
                 folder.on_snapshot(|_, _| ());
                 folder.set_min_log_bytes(4 << 20);
                 folder.set_log_bounds(LogBounds::default());
-                folder.expect_slices();
+                folder.expect_slices().expect("a disk");
                 folder.verify().expect("a folder");
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");
