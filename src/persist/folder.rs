@@ -135,8 +135,7 @@ pub struct Folder {
     spare: u64,
     /// The bounds of the in-memory logs of the replicas that are recovered.
     log_bounds: LogBounds,
-    /// See [`expect_slices`](Self::expect_slices).
-    expects_slices: bool,
+    expected: Expected,
     /// The replicas with slices whose snapshots are due, and the one of these snapshots that has begun.
     due: BTreeSet<String>,
     saving: Option<Saving>,
@@ -155,6 +154,13 @@ pub struct Folder {
     past: Option<Past>,
     on_progress: Option<OnProgress>,
     on_snapshot: Option<OnSnapshot>,
+}
+
+/// The replicas that will be recovered: see [`Folder::expect_slices`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expected {
+    Any,
+    Sliced,
 }
 
 type OnProgress = Box<dyn FnMut(Progress<'_>) + Send>;
@@ -337,9 +343,9 @@ impl Folder {
     ///
     /// # Errors
     ///
-    /// An error of the disk.
+    /// An error of the disk. The declaration holds nevertheless, and the old logs stay.
     pub fn expect_slices(&mut self) -> Result<(), FolderError> {
-        self.expects_slices = true;
+        self.expected = Expected::Sliced;
         let has_many = self.logs.len() > MAX_KEPT_LOGS;
         self.carry_over(|_, root| has_many && root.mark.is_none())
     }
@@ -451,7 +457,7 @@ impl Folder {
             self.begin_log()?;
             if is_full {
                 // These have written no snapshot since it was due.
-                let may_copy = !self.expects_slices;
+                let may_copy = self.expected == Expected::Any;
                 self.carry_over(|other, root| may_copy && other != name && (root.must_save || root.is_due))?;
                 // A replica that receives a large state writes no snapshot meanwhile, so the logs double.
                 self.carried += if self.due.is_empty() { 0 } else { self.grown.min(u64::MAX >> 8) * 2 };
@@ -463,7 +469,7 @@ impl Folder {
                     Some(root) if has_failed => root.must_save = true,
                     Some(root) if root.uses_slices => _ = self.due.insert(name.clone()),
                     // Its first append would write the whole snapshot.
-                    Some(root) if self.expects_slices && root.mark.is_none() => {}
+                    Some(root) if self.expected == Expected::Sliced && root.mark.is_none() => {}
                     root => root.into_iter().for_each(|root| root.is_due = true),
                 }
             }

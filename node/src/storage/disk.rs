@@ -146,7 +146,8 @@ impl Disk {
     ) -> Result<(Self, Keyspace), FolderError> {
         // After a restart, most shards with records in the logs stay closed for a while.
         if is_lazy {
-            folder.expect_slices()?;
+            // A node with a full disk still serves reads. Its first commit reports the error.
+            _ = folder.expect_slices();
         }
         let mut keys = if is_lazy { Keyspace::unloaded(sharding) } else { Keyspace::new(sharding) };
         for root in keys.loaded().members().to_vec() {

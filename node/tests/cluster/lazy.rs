@@ -285,7 +285,7 @@ fn a_node_whose_data_exceeds_its_limit_closes_several_shards_in_a_tick() {
     let (open, begun) = (metric(&node, "open_shards"), Instant::now());
     client.ask("CONFIG SET maxmemory 1");
     eventually(|| if metric(&node, "open_shards") == 1 { Ok(()) } else { Err("shards are open".into()) });
-    assert!(begun.elapsed() < (open as u32 - 2) * Duration::from_millis(100), "{open} shards");
+    assert!(begun.elapsed() < Duration::from_millis(100 * (open - 2)), "{open} shards");
     assert_eq!(client.ask("GET 7"), "x");
 }
 

@@ -18,8 +18,8 @@ use super::history::{Past, SETTINGS, former};
 use super::names::{escaped, parse};
 use super::snapshot::{RECORD, TIME};
 use super::{
-    Durability, Folder, FolderError, LOG, Log, MANIFEST, OnProgress, Progress, Root, SMALL, SNAPSHOT,
-    TEMPORARY, UNSYNCED,
+    Durability, Expected, Folder, FolderError, LOG, Log, MANIFEST, OnProgress, Progress, Root, SMALL,
+    SNAPSHOT, TEMPORARY, UNSYNCED,
 };
 use crate::causality::ReplicaId;
 use crate::persist::Recovery;
@@ -115,7 +115,7 @@ impl Folder {
             least: SMALL,
             spare: 0,
             log_bounds: LogBounds::default(),
-            expects_slices: false,
+            expected: Expected::Any,
             due: BTreeSet::new(),
             saving: None,
             owed: 0,
@@ -291,7 +291,7 @@ impl Folder {
         }
         (root.found, root.slices, root.bytes) = (Vec::new(), Vec::new(), meter.total);
         root.mark = replica.durable.mark();
-        root.uses_slices = self.expects_slices;
+        root.uses_slices = self.expected == Expected::Sliced;
         root.recoveries += 1;
         self.snapshots += root.snapshot.as_ref().map_or(0, |(.., len)| *len);
         replica

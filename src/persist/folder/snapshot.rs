@@ -476,6 +476,31 @@ mod tests {
     }
 
     #[test]
+    fn a_start_that_fails_to_copy_the_records_loses_none() {
+        let (names, mut failures) = (["a", "b", "c", "d"], 0);
+        for operations in 0..12 {
+            let mut disk = SimulatedDisk::default();
+            for name in names {
+                written(&mut Folder::open_simulated(&disk).unwrap(), name);
+                disk = disk.crash(|len| len);
+            }
+            let mut folder = Folder::open_simulated(&disk).unwrap();
+            disk.fail_in(operations);
+            failures += u32::from(folder.expect_slices().is_err());
+            disk.fail_in(u32::MAX);
+            written(&mut folder, "later");
+            let mut restarted = Folder::open_simulated(&disk.crash(|_| 0)).unwrap();
+            for folder in [&mut folder, &mut restarted] {
+                for name in names {
+                    let texts: Texts = folder.recover(name).unwrap();
+                    assert_eq!(texts.get(&0).and_then(LwwRegister::get).map(String::as_str), Some(name));
+                }
+            }
+        }
+        assert!(failures > 3, "{failures}");
+    }
+
+    #[test]
     fn ascending_keys_do_not_outrun_a_snapshot() {
         for (spare, len) in [(u64::MAX, 150), (0, 1)] {
             let (mut folder, mut texts) = saving(20_000);
