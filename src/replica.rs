@@ -39,6 +39,7 @@ pub use self::log::{LogBounds, LogCopy};
 pub use self::replicated::Replicated;
 #[doc(hidden)]
 pub use self::replicated::{Portable, PortableDelta};
+pub use self::slicer::MergedKey;
 use self::slicer::Slicer;
 pub use self::undo::{UndoLog, Undone};
 use self::watcher::Observer;
@@ -590,9 +591,13 @@ impl<D: Data> Replica<D> {
     /// Applies a delta that takes `size` bytes.
     fn apply_observed(&mut self, delta: DeltaOf<D>, size: usize) -> Result<bool, ApplyError> {
         self.stop_observing_for_nobody();
-        match &mut self.observer {
-            Some(observer) => observer.apply(self.writer.state_mut(), delta, size),
-            None => self.writer.state_mut().try_apply(delta),
+        let state = self.writer.state_mut();
+        let mut observed =
+            self.observer.as_mut().map(|it| move |state: &mut _, delta| it.apply(state, delta, size));
+        match (self.slicer.as_mut().filter(|_| self.log.is_on()), &mut observed) {
+            (Some(slicer), observed) => slicer.apply(state, delta, observed.as_mut().map(|apply| apply as _)),
+            (None, Some(apply)) => apply(state, delta),
+            (None, None) => state.try_apply(delta),
         }
     }
 

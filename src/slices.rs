@@ -25,7 +25,7 @@ pub(crate) use self::capture::Capture;
 pub(crate) use self::join::Comparison;
 pub(crate) use self::join::{Merge, Staged};
 pub(crate) use self::spill::Spilled;
-pub(crate) use self::unsettled::Unsettled;
+pub(crate) use self::unsettled::{Unsettled, follows_gap, places_in};
 use crate::causality::{Dot, Names, Version};
 use crate::codec::digest::mix;
 use crate::codec::range::{Changing, Copying, Path, Range, Rule};

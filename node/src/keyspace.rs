@@ -33,6 +33,7 @@ mod rewrites;
 mod scan;
 pub(crate) mod sharding;
 pub(crate) mod slices;
+mod summary;
 pub(crate) mod trim;
 pub(crate) mod types;
 mod unstored;
@@ -46,7 +47,7 @@ use rejoin::causality::Dot;
 use rejoin::codec::Packed;
 use rejoin::kernel::DotMap;
 use rejoin::kernel::Handle;
-use rejoin::replica::LogBudget;
+use rejoin::replica::{LogBudget, MergedKey};
 use rejoin::{EditError, OrSet, Replica, Version};
 use smallvec::SmallVec;
 
@@ -60,7 +61,7 @@ use crate::keyspace::entry::{
     Blob, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete, view,
 };
 use crate::keyspace::events::{Events, Stats};
-use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_in, deadline_of};
+use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::foreign_increments::ForeignIncrements;
 use crate::keyspace::large_counters::LargeCounters;
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
@@ -69,6 +70,7 @@ use crate::keyspace::packing::Packing;
 use crate::keyspace::rewrites::Rewrites;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
+use crate::keyspace::summary::Summary;
 use crate::keyspace::trim::Trim;
 use crate::system::clock;
 
@@ -695,9 +697,11 @@ impl Keyspace {
         let mut noted = self.all[shard].take_merged_keys();
         self.pack_batch();
         if self.merging.is_some() && self.all[shard].reaches(before) {
-            noted.sort_unstable();
-            noted.dedup();
-            return Some(noted.into_iter().map(|key| self.touch(shard, key, before)).collect());
+            // The last summary of a key counts.
+            noted.reverse();
+            noted.sort_by(|a, b| a.key.cmp(&b.key));
+            noted.dedup_by(|a, b| a.key == b.key);
+            return Some(noted.into_iter().map(|it| self.touch(shard, it, before)).collect());
         }
         // The log may not reach back to `before`. Then any key may have changed.
         let Some(delta) = self.all[shard].since(before) else {
@@ -715,7 +719,8 @@ impl Keyspace {
             }
             return None;
         };
-        Some(delta.change().iter().map(|(key, _)| self.touch(shard, key.clone(), before)).collect())
+        let keys = delta.change().iter().map(|(key, _)| MergedKey { key: key.clone(), summary: None });
+        Some(keys.map(|key| self.touch(shard, key, before)).collect())
     }
 
     /// Returns the keys of a shard that have facts beyond a version. It visits all facts.
@@ -725,11 +730,15 @@ impl Keyspace {
     }
 
     /// Updates the index for one key that another node has written.
-    fn touch(&mut self, shard: usize, key: Blob, before: &Version) -> (Blob, Option<u64>) {
+    fn touch(&mut self, shard: usize, merged: MergedKey<Blob>, before: &Version) -> (Blob, Option<u64>) {
+        let MergedKey { key, summary } = merged;
         self.spare(&key, before);
         self.record_write(&key);
         self.changed_objects.add(&key);
-        let deadline = self.index(shard, &key);
+        let deadline = match summary {
+            Some(bits) => self.index_as(shard, &key, Summary::from_bits(bits)),
+            None => self.index(shard, &key),
+        };
         // With a former deadline, the other node may only have purged the key.
         if deadline.is_none() {
             self.changes.end_absence(&key);
@@ -739,9 +748,13 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let entry = self.find(shard, key).inspect(|entry| self.review_packing(key, entry));
-        let deadline = entry.and_then(deadline_in);
-        self.indexes[shard].set(key, deadline)
+        self.index_as(shard, key, self.find(shard, key).map_or_default(Summary::of))
+    }
+
+    fn index_as(&mut self, shard: usize, key: &[u8], summary: Summary) -> Option<u64> {
+        debug_assert_eq!(summary.deadline, self.find(shard, key).and_then(expiry::deadline_in));
+        self.review_packing(key, summary.form);
+        self.indexes[shard].set(key, summary.deadline)
     }
 
     /// Builds the index of a shard anew.

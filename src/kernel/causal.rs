@@ -322,7 +322,7 @@ impl<S: DotStore> Causal<S> {
 
     /// Applies a delta by calling `apply` with its change. Returns `None` if it has no new events.
     #[inline]
-    pub(super) fn apply_by<R>(
+    pub(crate) fn apply_by<R>(
         &mut self,
         delta: Delta<S>,
         max_names: u32,

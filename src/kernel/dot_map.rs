@@ -127,12 +127,16 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
 
     /// Calls `apply` for each changed child.
     #[inline]
-    fn apply_each(&mut self, change: DotMapChange<K, S::Change>, mut apply: impl FnMut(&mut S, S::Change)) {
+    pub(crate) fn apply_each(
+        &mut self,
+        change: DotMapChange<K, S::Change>,
+        mut apply: impl FnMut(&K, &mut S, S::Change),
+    ) {
         for (key, change) in change.keys {
             match self.children.entry(key) {
                 Entry::Occupied(mut child) => {
-                    let store = child.get_mut();
-                    apply(store, change);
+                    let (key, store) = child.pair_mut();
+                    apply(key, store, change);
                     if store.is_empty() {
                         child.remove();
                     }
@@ -141,7 +145,11 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
                     let mut new = (Some(place), S::default());
                     // If a key inside panics, the facts that were applied before must be in the
                     // map.
-                    guarded(&mut new, |(_, child)| apply(child, change), insert);
+                    guarded(
+                        &mut new,
+                        |(place, child)| place.as_ref().map(|it| apply(it.key(), child, change)),
+                        insert,
+                    );
                     insert(&mut new);
                 }
             }
@@ -155,10 +163,10 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
         change: DotMapChange<K, S::Change>,
         mut apply: impl FnMut(&mut S, S::Change) -> Option<D>,
     ) -> Vec<(K, D)> {
-        // The map consumes the keys of the change.
-        let keys: Vec<K> = change.iter().map(|(key, _)| key.clone()).collect();
-        let (mut keys, mut seen) = (keys.into_iter(), Vec::new());
-        self.apply_each(change, |child, change| seen.extend(keys.next().zip(apply(child, change))));
+        let mut seen = Vec::new();
+        self.apply_each(change, |key, child, change| {
+            seen.extend(apply(child, change).map(|diff| (key.clone(), diff)));
+        });
         seen
     }
 
@@ -415,7 +423,7 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
-        self.apply_each(change, |child, change| child.apply(change, applying));
+        self.apply_each(change, |_, child, change| child.apply(change, applying));
     }
 
     fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {

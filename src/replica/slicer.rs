@@ -14,10 +14,13 @@ use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use core::any::Any;
 
-use crate::causality::{Dot, Version};
+use crate::causality::{Dot, Names, Version};
 use crate::codec::{Codec, Columns, Element};
-use crate::kernel::{Causal, Change, Delta, DotMap, Root};
-use crate::slices::{Base, Capture, Merge, Settlement, Slice, Spilled, Staged, Unsettled};
+use crate::kernel::{ApplyError, Causal, Change, Delta, DotMap, Root};
+use crate::lattice::Crdt;
+use crate::slices::{
+    Base, Capture, Merge, Settlement, Slice, Spilled, Staged, Unsettled, follows_gap, places_in,
+};
 
 /// The backlog of a capture, in slices, from which on writers should wait.
 const MAX_BACKLOG_SLICES: usize = 128;
@@ -43,6 +46,15 @@ impl Claim {
     }
 }
 
+/// A key that another replica has changed: see [`Replica::take_merged_keys`](crate::Replica::take_merged_keys).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergedKey<K> {
+    /// The key, which may be gone.
+    pub key: K,
+    /// The [summary](crate::Replica::summarize_merged_keys) of its value right after the change.
+    pub summary: Option<u64>,
+}
+
 /// The next slice of a capture.
 #[derive(Debug)]
 pub(crate) struct Captured {
@@ -57,6 +69,9 @@ pub(crate) struct Captured {
     pub(crate) budget: usize,
 }
 
+/// A function that applies a delta.
+pub(crate) type Apply<'a, T> = &'a mut dyn FnMut(&mut T, <T as Crdt>::Delta) -> Result<bool, ApplyError>;
+
 /// The part of [`Slices`] that code for any data calls.
 pub(crate) trait Slicer<T: Root>: Any + Send + Sync {
     fn is_capturing(&self) -> bool;
@@ -68,8 +83,16 @@ pub(crate) trait Slicer<T: Root>: Any + Send + Sync {
     /// Notes the places that a transaction has left to be settled.
     fn index(&mut self, state: &T, delta: &T::Delta);
 
-    /// Prepares for a delta of another replica: merges its places, saves what it kills, and notes its keys.
+    /// Prepares for a delta of another replica: merges its places, and saves what it kills.
     fn prepare(&mut self, state: &mut T, delta: &T::Delta);
+
+    /// Applies that delta, by `observed` if the replica has watchers, and notes its keys and places.
+    fn apply(
+        &mut self,
+        state: &mut T,
+        delta: T::Delta,
+        observed: Option<Apply<'_, T>>,
+    ) -> Result<bool, ApplyError>;
 
     /// Returns true if the places of a delta are merged.
     fn is_merged(&self, delta: &T::Delta) -> bool;
@@ -121,7 +144,8 @@ pub(crate) struct Slices<K, S> {
     pub(crate) settlement: Option<Settlement>,
     pub(crate) unsettled: Unsettled<K>,
     /// The keys that other replicas have changed, and that are completely merged.
-    pub(crate) merged_keys: Vec<K>,
+    pub(crate) merged_keys: Vec<MergedKey<K>>,
+    pub(crate) summarize: fn(&S) -> Option<u64>,
     /// Those that still have parts to merge.
     unfinished_keys: BTreeSet<K>,
     /// The keys for which a delta waits.
@@ -153,6 +177,7 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
             settlement: None,
             unsettled: Unsettled::new(),
             merged_keys,
+            summarize: |_| None,
             unfinished_keys,
             requested_keys,
         }
@@ -231,8 +256,8 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
         let ends = [keys.pop(), (!keys.is_empty()).then(|| keys.remove(0))];
         self.unfinished_keys.extend(ends.iter().flatten().cloned());
         let finished = bounds.into_iter().chain(ends).flatten().filter(|key| merge.part_of(key).is_none());
-        self.merged_keys.extend(finished.filter(|key| self.unfinished_keys.remove(key)));
-        self.merged_keys.append(&mut keys);
+        let finished = finished.filter(|key| self.unfinished_keys.remove(key)).chain(keys);
+        self.merged_keys.extend(finished.map(|key| MergedKey { key, summary: None }));
         if merge.is_done() {
             self.settlement = merge.settlement(state);
             (self.merge, self.requested_keys) = (None, Vec::new());
@@ -257,7 +282,7 @@ where
     }
 
     fn index(&mut self, state: &Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
-        self.unsettled.add(state, delta, true);
+        self.unsettled.add_own(state, delta);
     }
 
     fn prepare(&mut self, state: &mut Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
@@ -265,8 +290,41 @@ where
             self.finish_merge(state);
         }
         self.captures.iter_mut().for_each(|running| running.capture.save(state, delta, false));
-        self.unsettled.add(state, delta, false);
-        self.merged_keys.extend(delta.change.iter().map(|(key, _)| key.clone()));
+    }
+
+    fn apply(
+        &mut self,
+        state: &mut Causal<DotMap<K, S>>,
+        delta: Delta<DotMap<K, S>>,
+        observed: Option<Apply<'_, Causal<DotMap<K, S>>>>,
+    ) -> Result<bool, ApplyError> {
+        let events = delta.events().clone();
+        let follows_gap = follows_gap(state.version(), &events);
+        let mut note = |key: &K, child: &S, places| {
+            self.unsettled.add_received(key, child, places, follows_gap);
+            self.merged_keys.push(MergedKey { key: key.clone(), summary: (self.summarize)(child) });
+        };
+        let is_new = if let Some(apply) = observed {
+            let changed = delta.change.iter().map(|(key, change)| (key.clone(), places_in::<S>(change)));
+            let (changed, nothing): (Vec<_>, S) = (changed.collect(), S::default());
+            let is_new = apply(state, delta)?;
+            for (key, places) in changed {
+                note(&key, state.get(&key).unwrap_or(&nothing), places);
+            }
+            is_new
+        } else {
+            // In a large map, a second search for a key would take half as long as the first.
+            let applied = state.apply_by(delta, Names::FOR_OTHERS, |map, change, applying| {
+                map.apply_each(change, |key, child, change| {
+                    let places = places_in::<S>(&change);
+                    child.apply(change, applying);
+                    note(key, child, places);
+                });
+            });
+            applied?.is_some()
+        };
+        self.unsettled.add_events(&events);
+        Ok(is_new)
     }
 
     fn is_merged(&self, delta: &Delta<DotMap<K, S>>) -> bool {

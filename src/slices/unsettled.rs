@@ -21,9 +21,6 @@ type Unvisited<K> = Peekable<IntoIter<(K, Place)>>;
 /// The maximum number of places that leave the index with their key. Further ones wait for a settlement.
 const MAX_DROPPED_PLACES: usize = 1_024;
 
-/// The number of places that are examined together. Their keys are still in the processor's cache.
-const MAX_RECENT_PLACES: usize = 32;
-
 /// The cost of the search for a place, which takes as long as the visit of some facts.
 const SEARCH_COST: usize = 4 * FACT_COST;
 /// The budget that a new place adds to the next step. It exceeds its cost, so settling overtakes the writers.
@@ -33,12 +30,8 @@ const MAX_STEP: usize = 16;
 
 pub(crate) struct Unsettled<K> {
     places: Index<K>,
-    /// The places of the last deltas of other replicas, which enter the index if settling may change them.
-    recent: Vec<(K, Place)>,
-    /// The place that the last own write has put into the index, while it is there. A hot counter needs no search.
+    /// The place that the last write has put into the index, while it is there. A hot counter needs no search.
     latest: Option<(K, Place)>,
-    /// The keys from which the last delta has only removed facts.
-    shrunk: Vec<K>,
     /// The events whose places were noted. Those of a joined or recovered state are not.
     events: Version,
     /// The former horizon of a running settlement, and the places that it has not visited.
@@ -53,9 +46,7 @@ impl<K: Ord + Clone> Unsettled<K> {
     pub(crate) fn new() -> Self {
         Unsettled {
             places: BTreeSet::new(),
-            recent: Vec::new(),
             latest: None,
-            shrunk: Vec::new(),
             events: Version::new(),
             due: None,
             cursor: Path::new(),
@@ -67,77 +58,61 @@ impl<K: Ord + Clone> Unsettled<K> {
         self.due.is_some()
     }
 
-    /// Notes the places of a delta. The state has all earlier deltas, and this one if `is_applied` is true.
-    pub(crate) fn add<S: Columns>(
-        &mut self,
-        state: &Causal<DotMap<K, S>>,
-        delta: &Delta<DotMap<K, S>>,
-        is_applied: bool,
-    ) {
-        if !self.shrunk.is_empty() {
-            self.drop_removed(state);
-        }
-        if self.recent.len() >= MAX_RECENT_PLACES {
-            self.index_recent(state);
-        }
-        self.events.union(delta.events());
-        // An earlier increment that is missing may come by a join, which notes no places.
-        let follows_gap =
-            || delta.events().intervals().any(|(id, first, _)| state.version().prefix(id) + 1 < first);
-        let mut is_after_gap = None;
+    /// Notes the places of an own transaction, which the state has.
+    pub(crate) fn add_own<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
+        self.add_events(delta.events());
         for (key, change) in delta.change.iter() {
-            let mut found = Places::new();
-            S::find_places(change, &mut found);
-            self.credit = self.credit.saturating_add(found.len() * CREDIT);
-            while let Some(place) = found.pop() {
-                let is_same = |(other_key, other): &(K, Place)| other_key == key && *other == place;
-                if self.latest.as_ref().is_some_and(is_same) {
-                    continue;
-                }
-                if *is_after_gap.get_or_insert_with(follows_gap) {
-                    self.places.insert((key.clone(), place));
-                } else if is_applied {
-                    // The search follows the path of the write, and costs less now than later.
-                    if may_settle(state, key, &place) {
-                        self.places.insert(self.latest.insert((key.clone(), place)).clone());
-                    }
-                } else if !self.recent.last().is_some_and(is_same) {
-                    self.recent.push((key.clone(), place));
-                }
-            }
-            // A solid change adds facts, and is recognised faster.
-            if !self.places.is_empty() && !change.is_solid() {
-                let mut adds = false;
-                change.visit(&mut |step| adds |= step.adds);
-                self.shrunk.extend((!adds).then(|| key.clone()));
+            // These searches follow the path of the write. Most changes are solid: they add facts.
+            self.add(key, places_in::<S>(change), |place| {
+                follows_gap(state.version(), delta.events())
+                    || state.get(key).is_some_and(|child| may_settle(child, place))
+            });
+            if !self.places.is_empty() && !change.is_solid() && state.get(key).is_none() {
+                self.remove(key);
             }
         }
     }
 
-    /// Moves the recent places into the index. The state has their deltas, or has refused them. This must
-    /// precede a join in slices, whose version has events before the places have their facts.
-    pub(crate) fn index_recent<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>) {
-        // The events of a refused delta may come by a join instead.
-        self.events = self.events.intersection(state.version());
-        self.places.extend(self.recent.drain(..).filter(|(key, place)| may_settle(state, key, place)));
-        self.recent.shrink_to(2 * MAX_RECENT_PLACES);
+    /// Notes the places at which a delta of another replica has changed the child of a key.
+    pub(crate) fn add_received<S: Columns>(&mut self, key: &K, child: &S, places: Places, follows_gap: bool) {
+        if child.is_empty() {
+            self.remove(key);
+        } else {
+            self.add(key, places, |place| follows_gap || may_settle(child, place));
+        }
     }
 
-    /// Drops the places of the keys that are gone. While a replica is away nothing is settled, and
+    /// Records that the places of some events were noted.
+    pub(crate) fn add_events(&mut self, events: &Version) {
+        self.events.union(events);
+    }
+
+    #[inline]
+    fn add(&mut self, key: &K, mut places: Places, may_settle: impl Fn(&Place) -> bool) {
+        self.credit = self.credit.saturating_add(places.len() * CREDIT);
+        while let Some(place) = places.pop() {
+            let is_latest = self.latest.as_ref().is_some_and(|latest| latest.0 == *key && latest.1 == place);
+            if !is_latest && may_settle(&place) {
+                self.places.insert(self.latest.insert((key.clone(), place)).clone());
+            }
+        }
+    }
+
+    /// Drops the places of a key that is gone. While a replica is away nothing is settled, and
     /// short-lived counters would fill the index.
-    fn drop_removed<S>(&mut self, state: &DotMap<K, S>) {
-        self.latest = None;
-        for key in core::mem::take(&mut self.shrunk).into_iter().filter(|key| state.get(key).is_none()) {
-            let own = self.places.range((key.clone(), Place::new())..).take_while(|(other, _)| *other == key);
-            let own: Vec<_> = own.take(MAX_DROPPED_PLACES).cloned().collect();
-            own.iter().for_each(|place| _ = self.places.remove(place));
+    fn remove(&mut self, key: &K) {
+        if self.places.is_empty() {
+            return;
         }
+        self.latest = None;
+        let own = self.places.range((key.clone(), Place::new())..).take_while(|(other, _)| other == key);
+        let own: Vec<_> = own.take(MAX_DROPPED_PLACES).cloned().collect();
+        own.iter().for_each(|place| _ = self.places.remove(place));
     }
 
     /// Begins to settle the places, after the horizon has advanced from `before`. Returns false if the
     /// index may lack some.
     pub(crate) fn begin<S: Columns>(&mut self, state: &Causal<DotMap<K, S>>, before: &Arc<Version>) -> bool {
-        self.index_recent(state);
         let is_complete = self.events.covers(&state.horizon().difference(before));
         if is_complete && !self.places.is_empty() {
             self.due = Some((Arc::clone(before), core::mem::take(&mut self.places).into_iter().peekable()));
@@ -182,9 +157,23 @@ impl<K: Ord + Clone> Unsettled<K> {
     }
 }
 
+/// Returns the places that a change touches.
+#[inline]
+pub(crate) fn places_in<S: Columns>(change: &S::Change) -> Places {
+    let mut found = Places::new();
+    S::find_places(change, &mut found);
+    found
+}
+
+/// Returns true if a version lacks events before those of a delta. An earlier increment may come by a join
+/// then, which notes no places.
+pub(crate) fn follows_gap(version: &Version, events: &Version) -> bool {
+    events.intervals().any(|(id, first, _)| version.prefix(id) + 1 < first)
+}
+
 /// Returns false if settling cannot change a place as it is now.
-fn may_settle<K: Ord, S: Columns>(state: &DotMap<K, S>, key: &K, place: &Place) -> bool {
-    state.get(key).is_some_and(|child| child.may_settle_place(&mut Input::of(place, &own_limits())))
+fn may_settle<S: Columns>(child: &S, place: &Place) -> bool {
+    child.may_settle_place(&mut Input::of(place, &own_limits()))
 }
 
 /// Returns the limits for reading a place, which this replica has written.
@@ -194,46 +183,61 @@ fn own_limits() -> Limits {
 
 #[cfg(test)]
 mod tests {
+    use core::any::Any;
+
     use super::*;
     use crate::replica::LogBounds;
+    use crate::replica::slicer::Slices;
     use crate::{Counter, Replica, ReplicaId};
+
+    type Counters = Replica<DotMap<u32, Counter>>;
+
+    /// Returns the keys in the indexes of a writer, of a replica that receives its deltas, and of a watched one.
+    fn indexed(write: impl FnOnce(&mut dyn FnMut(u32, Option<i64>))) -> [Vec<u32>; 3] {
+        let mut all = [1, 2, 3].map(|id| Counters::with_id(ReplicaId::from_u128(id)));
+        for replica in &mut all {
+            replica.use_slices(1 << 10);
+            replica.keep_log(LogBounds::default());
+        }
+        let _watcher = all[2].watch();
+        write(&mut |key, increment| {
+            let written = all[0].edit_at(1, |counters| match increment {
+                Some(increment) => counters.entry(key).add(increment),
+                None => _ = counters.remove(&key),
+            });
+            all[1..].iter_mut().for_each(|reader| _ = reader.apply(written.delta.clone()));
+        });
+        all.map(|replica| {
+            let any: &dyn Any = &*replica.slicer.unwrap();
+            let slices: &Slices<u32, Counter> = any.downcast_ref().unwrap();
+            slices.unsettled.places.iter().map(|(key, _)| *key).collect()
+        })
+    }
 
     #[test]
     fn a_removed_key_leaves_the_index() {
-        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
-        let mut unsettled = Unsettled::new();
-        for key in 0..100 {
-            for _ in 0..2 {
-                let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
-                unsettled.add(replica.state(), &added.delta, true);
+        let keys = indexed(|write| {
+            for key in 0..100 {
+                (0..2).for_each(|_| write(key, Some(1)));
+                if key % 50 != 49 {
+                    write(key, None);
+                }
             }
-            if key % 50 != 49 {
-                let removed = replica.edit_at(1, |counters| counters.remove(&key));
-                unsettled.add(replica.state(), &removed.delta, true);
-            }
-        }
-        assert!(unsettled.places.iter().map(|(key, _)| *key).eq([49, 99]));
+        });
+        assert_eq!(keys, [[49, 99]; 3]);
     }
 
     #[test]
     fn a_counter_enters_the_index_with_its_second_increment() {
-        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
-        let [mut own, mut received] = [(); 2].map(|()| Unsettled::new());
-        for key in (0..100).chain([7, 70]) {
-            let before = replica.state().clone();
-            let added = replica.edit_at(1, |counters| counters.entry(key).add(1));
-            own.add(replica.state(), &added.delta, true);
-            received.add(&before, &added.delta, false);
-        }
-        received.index_recent(replica.state());
-        for unsettled in [own, received] {
-            assert!(unsettled.places.iter().map(|(key, _)| *key).eq([7, 70]));
-        }
+        assert_eq!(
+            indexed(|write| (0..100).chain([7, 70]).for_each(|key| write(key, Some(1)))),
+            [[7, 70]; 3]
+        );
     }
 
     #[test]
     fn a_hot_counter_enters_the_index_again_after_a_settling_and_after_its_removal() {
-        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        let mut replica = Counters::with_id(ReplicaId::from_u128(1));
         replica.use_slices(1 << 10);
         for round in 0..4 {
             for is_removal in [false, false, round % 2 == 1, false, false] {
@@ -248,15 +252,12 @@ mod tests {
 
     #[test]
     fn an_increment_is_combined_with_an_earlier_one_that_a_later_join_brings() {
-        let [mut writer, mut reader] =
-            [1, 2].map(|id| Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(id)));
+        let [mut writer, mut reader] = [1, 2].map(|id| Counters::with_id(ReplicaId::from_u128(id)));
         reader.use_slices(1 << 10);
         reader.keep_log(LogBounds::default());
         writer.edit_at(1, |counters| counters.entry(7).add(1));
         let first = writer.state().clone();
         reader.apply(writer.edit_at(1, |counters| counters.entry(7).add(1)).delta);
-        // These fill the list of recent places.
-        (100..200).for_each(|key| _ = reader.apply(writer.edit_at(1, |all| all.entry(key).add(1)).delta));
         reader.join_ref(&first);
         for stable in [first.version(), &writer.version().clone()] {
             assert!(reader.settle(stable) && writer.settle(stable));
@@ -266,22 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn the_events_of_a_refused_delta_do_not_count_as_indexed() {
-        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
-        let mut unsettled = Unsettled::new();
-        let first = replica.edit_at(1, |counters| counters.entry(7).add(1));
-        unsettled.add(replica.state(), &first.delta, true);
-        let before = replica.state().clone();
-        unsettled.add(&before, &replica.edit_at(1, |counters| counters.entry(7).add(1)).delta, false);
-        unsettled.index_recent(&before);
-        let mut joined = replica.state().clone();
-        let horizon = joined.advance_horizon(replica.version()).unwrap();
-        assert!(!unsettled.begin(&joined, &horizon));
-    }
-
-    #[test]
     fn settling_keeps_pace_with_writers_that_exceed_its_budget() {
-        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        let mut replica = Counters::with_id(ReplicaId::from_u128(1));
         // This is the budget for about three counters.
         replica.use_slices(1 << 10);
         for round in 0..200 {

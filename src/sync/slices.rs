@@ -12,7 +12,7 @@ use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element, Output};
 use crate::kernel::{Causal, DotMap};
 use crate::replica::Replica;
 use crate::replica::durability::Unlogged;
-use crate::replica::slicer::{Claim, Slicer, Slices};
+use crate::replica::slicer::{Claim, MergedKey, Slicer, Slices};
 use crate::slices::{self, Base, Comparison, MAX_RECORDS, Slice};
 
 /// The progress of a transfer in [slices](Replica::use_slices).
@@ -254,8 +254,32 @@ where
 
     /// Returns the keys that the deltas and slices of other replicas have changed since the last call, each
     /// once it is merged, and some several times. They take memory until they are taken.
-    pub fn take_merged_keys(&mut self) -> Vec<K> {
+    pub fn take_merged_keys(&mut self) -> Vec<MergedKey<K>> {
         concrete::<K, S>(&mut self.slicer).map_or_default(|slices| core::mem::take(&mut slices.merged_keys))
+    }
+
+    /// Sets a function that examines each value right after a delta has changed it, while it is in the processor's cache.
+    /// Its result is the [summary](MergedKey::summary) of the key, with which an index can be updated without
+    /// a second search. A key that is gone has the empty value, and the keys of slices have no summary. Call
+    /// [`use_slices`](Self::use_slices) first.
+    ///
+    /// ```
+    /// use rejoin::kernel::DotMap;
+    /// use rejoin::replica::{LogBounds, MergedKey};
+    /// use rejoin::{OrSet, Replica};
+    ///
+    /// let [mut phone, mut server] = [(); 2].map(|()| Replica::<DotMap<u32, OrSet<u8>>>::new());
+    /// server.keep_log(LogBounds::default()); // as links do
+    /// server.use_slices(64 << 10);
+    /// server.summarize_merged_keys(|cart| Some(cart.len() as u64));
+    ///
+    /// server.apply(phone.edit(|carts| carts.entry(7).extend([1, 2])).delta);
+    /// server.apply(phone.edit(|carts| carts.remove(&7)).delta);
+    /// let sizes = [2, 0].map(|size| MergedKey { key: 7, summary: Some(size) });
+    /// assert_eq!(server.take_merged_keys(), sizes);
+    /// ```
+    pub fn summarize_merged_keys(&mut self, summarize: fn(&S) -> Option<u64>) {
+        concrete::<K, S>(&mut self.slicer).into_iter().for_each(|slices| slices.summarize = summarize);
     }
 
     /// Returns true if writers should wait (backpressure): the facts that they have replaced, and that
@@ -450,7 +474,6 @@ where
         let (mut taken, is_watched) = (self.slicer.take(), self.observer.is_some());
         let is_joined = self.observed(|state| {
             let slices = concrete::<K, S>(&mut taken)?;
-            slices.unsettled.index_recent(state);
             slices.merge = Some(staged.join(state).ok()?);
             // Watchers get the difference of the whole join.
             if is_watched {

@@ -22,6 +22,7 @@ use self::working_set::WorkingSet;
 use super::Keyspace;
 use super::entry::{Added, Blob, Entry, Field};
 use super::expiry::deadline_of;
+use super::summary::Form;
 use crate::system::allocated;
 
 /// The maximum bytes of the members of a packed value.
@@ -131,15 +132,17 @@ impl Keyspace {
     }
 
     /// Notes a write of another node, or a removal of members.
-    pub(super) fn review_packing(&self, key: &[u8], entry: &Packed<Entry>) {
-        if !entry.is_packed() {
-            // The value may have shrunk.
-            if entry.get().view().is_small_collection() {
-                self.pack_later(key, entry.get().view().began());
+    pub(super) fn review_packing(&self, key: &[u8], form: Form) {
+        match form {
+            Form::Other => {}
+            // The value may have shrunk. A new one is in the batch already.
+            Form::Small => self.pack_later(key, 0),
+            Form::Packed => {
+                // Each further delta would decode and encode all of the value. A read unpacks it.
+                if !self.packs_eagerly() && self.packing.working_set.count_use(key, HOT_TICKS) >= HOT_WRITES {
+                    self.entry(self.of(key), key);
+                }
             }
-        } else if !self.packs_eagerly() && self.packing.working_set.count_use(key, HOT_TICKS) >= HOT_WRITES {
-            // Each further delta would decode and encode all of the value.
-            self.unpack(key, entry);
         }
     }
 

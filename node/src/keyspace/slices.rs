@@ -16,6 +16,7 @@ use super::Keyspace;
 use super::entry::{Blob, Keys, Sorted, View};
 use super::members::{HAS_JETSTREAM, MEMBERS, checkpoints_key};
 use super::sharding::CLUSTER;
+use super::summary::Summary;
 
 /// The size of a slice, in bytes: a few milliseconds of work with small keys.
 const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 128 << 10 };
@@ -114,6 +115,7 @@ impl Keyspace {
         if let Some((merging, keys)) = self.merging.as_ref().zip(self.all.get_mut(root)) {
             keys.use_slices(merging.slice_bytes);
             keys.stage_in_memory(merging.is_cache);
+            keys.summarize_merged_keys(|entry| Summary::of(entry).to_bits());
         }
     }
 
@@ -494,8 +496,9 @@ impl Keyspace {
         let before =
             if self.all[shard].is_merging() { joined.get(&shard).cloned() } else { joined.remove(&shard) };
         let Some(before) = before else { return };
-        let keys: Vec<Blob> = self.all[shard].take_merged_keys();
-        self.rank_later(keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect());
+        let keys = self.all[shard].take_merged_keys();
+        let unranked = keys.iter().map(|it| &it.key).filter(|key| self.without_ranks(key).is_some());
+        self.rank_later(unranked.cloned().collect());
         let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();
         if !self.muted.contains(shard) {
             self.notify_merged(touched, &before);

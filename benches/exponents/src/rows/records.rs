@@ -175,7 +175,7 @@ pub const ROWS: &[Row] = &[
     ),
     row(
         "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers sender_lacks \
-         stage_in_memory, Link::is_deferring resume",
+         stage_in_memory summarize_merged_keys, Link::is_deferring resume",
         "n keys, to a peer with others",
         |order| {
             let mut replicas = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
@@ -183,6 +183,7 @@ pub const ROWS: &[Row] = &[
                 .map(|n| Link::new(n, Config::default()).authenticated_as(PeerName::from_u128(n.into())));
             let (mut now, mut merged, mut is_compared) = (0, 0, false);
             replicas[1].stage_in_memory(true);
+            replicas[1].summarize_merged_keys(|_| Some(0));
             measured(|| {
                 while merged < order.len() {
                     for at in 0..2 {

@@ -3,6 +3,7 @@
 use core::assert_matches;
 
 use super::*;
+use crate::replica::MergedKey;
 
 #[test]
 fn a_transfer_resumes_after_a_cut_and_a_repair_sends_the_difference() {
@@ -322,7 +323,7 @@ fn a_merge_reports_each_changed_key_once_it_is_complete() {
     let mut merged = Vec::new();
     while merged.len() < 300 {
         world.turn();
-        for key in world.nodes[1].replica.take_merged_keys() {
+        for MergedKey { key, .. } in world.nodes[1].replica.take_merged_keys() {
             assert_eq!(reading(&world.nodes[1].replica, key), reading(&world.nodes[0].replica, key));
             merged.push(key);
         }
@@ -341,7 +342,7 @@ fn a_merge_begins_with_the_parts_that_make_room_and_reports_each_key() {
     let mut merged = Vec::new();
     for _ in 0..1_000 {
         world.turn();
-        merged.extend(world.nodes[1].replica.take_merged_keys());
+        merged.extend(world.nodes[1].replica.take_merged_keys().into_iter().map(|it| it.key));
     }
     let place = |key| merged.iter().position(|other| *other == key);
     assert!(place(1_700) < place(300), "{merged:?}");
