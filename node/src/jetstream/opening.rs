@@ -94,6 +94,10 @@ impl ShardCache {
         if let Some(shard) = memory.disk.failed_close() {
             _ = memory.load(shard);
         }
+        if let Some(shard) = memory.disk.repairing() {
+            _ = memory.load(shard);
+            memory.is_blocked = true;
+        }
         for mut wait in std::mem::take(&mut memory.cache.waits) {
             match memory.serve(&mut wait).transpose() {
                 Some(pin) => memory.cache.opened.push((wait.ticket, pin)),
