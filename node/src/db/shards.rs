@@ -55,7 +55,7 @@ impl Db {
     /// grown.
     pub(super) fn load_shards(&mut self, is_tick: bool) {
         let Some(cache) = &mut self.cache else { return };
-        if is_tick || cache.is_shedding || cache.waiting() > 0 || self.disk.repairing().is_some() {
+        if is_tick || cache.is_shedding || cache.waiting() > 0 || self.disk.repairing().next().is_some() {
             cache.serve(&mut self.keys, &mut self.disk, self.memory.limit(), self.cluster.periods(), is_tick);
             self.cluster.drop_closed_rounds(&self.keys);
         }

@@ -91,13 +91,8 @@ impl ShardCache {
     ) {
         let limit = limit.filter(|_| !self.holds_all);
         let mut memory = Memory { cache: self, keys, disk, limit, periods, is_blocked: false };
-        if let Some(shard) = memory.disk.failed_close() {
-            _ = memory.load(shard);
-        }
-        if let Some(shard) = memory.disk.repairing() {
-            _ = memory.load(shard);
-            memory.is_blocked = true;
-        }
+        let unfinished: Vec<_> = memory.disk.repairing().chain(memory.disk.failed_close()).collect();
+        unfinished.into_iter().for_each(|shard| _ = memory.load(shard));
         for mut wait in std::mem::take(&mut memory.cache.waits) {
             match memory.serve(&mut wait).transpose() {
                 Some(pin) => memory.cache.opened.push((wait.ticket, pin)),
@@ -197,6 +192,7 @@ impl Memory<'_> {
             match self.cache.loaded(shard) {
                 Some(loaded) if loaded.phase == Phase::Closing => loaded.phase = Phase::Open,
                 Some(_) => {}
+                None if self.disk.repairing().any(|other| other == shard) => {}
                 None => {
                     // An iteration reads only one shard from the disk, or a part of it.
                     self.is_blocked = true;
@@ -214,7 +210,8 @@ impl Memory<'_> {
     fn make_room(&mut self) -> Result<bool> {
         let is_opening =
             |loaded: &Loaded| matches!(loaded.phase, Phase::Opening { .. }) && loaded.problem.is_none();
-        let opening = self.loaded().filter(|(_, loaded)| is_opening(loaded)).count();
+        let opening =
+            self.loaded().filter(|(_, loaded)| is_opening(loaded)).count() + self.disk.repairing().count();
         // The allocator returns memory late, so one shard is exchanged for one, and the process
         // keeps its size. Closing shards until it shrinks would close all of them.
         let is_short = self.uses(70);

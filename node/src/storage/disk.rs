@@ -75,7 +75,7 @@ pub(crate) struct Disk {
     ids: BTreeMap<usize, ReplicaId>,
     /// The large shards that are being read, being stored after that, and being stored before they leave the memory.
     opening: Option<(usize, Box<PartialRecovery<Keys>>)>,
-    repairing: Option<(usize, Box<Replica<Keys>>)>,
+    repairing: BTreeMap<usize, Box<Replica<Keys>>>,
     closing: Option<(usize, Box<Replica<Keys>>)>,
     /// True from a failure of such a close until another one succeeds. Closing then takes one step, so that the shard
     /// stays open if it fails again.
@@ -193,14 +193,13 @@ impl Disk {
         Ok(replica)
     }
 
-    /// Does the same in steps. Returns `None` until the last one. Another shard that was being read is given up, and none
-    /// may be [under repair](Self::repairing).
+    /// Does the same in steps. Returns `None` until the last one. Another shard that was being read is given up.
     pub(crate) fn recover_some(&mut self, shard: usize) -> Result<Option<Replica<Keys>>, FolderError> {
         let Some(folder) = &mut self.folder else { return Ok(Some(Replica::new())) };
         if let Some((_, replica)) = self.closing.take_if(|(closing, _)| *closing == shard) {
             return Ok(Some(*replica));
         }
-        if let Some((_, replica)) = self.repairing.take_if(|(repairing, _)| *repairing == shard) {
+        if let Some(replica) = self.repairing.remove(&shard) {
             return Ok(self.repair_recovered(shard, replica));
         }
         self.opening.take_if(|(opening, _)| *opening != shard).into_iter().for_each(free_aside);
@@ -214,7 +213,10 @@ impl Disk {
             }
             ControlFlow::Break(replica) => {
                 self.remember_id(shard, &replica);
-                Ok(if is_large { self.repair_recovered(shard, Box::new(replica)) } else { Some(replica) })
+                // A failed snapshot would stop the writes to all shards, and this one may only be read.
+                let has_room = || self.data.as_deref().is_none_or(|data| free_bytes(data) > allocated());
+                let may_repair = is_large && has_room();
+                Ok(if may_repair { self.repair_recovered(shard, Box::new(replica)) } else { Some(replica) })
             }
         }
     }
@@ -223,18 +225,18 @@ impl Disk {
     /// Its first append would write all of them at once.
     fn repair_recovered(&mut self, shard: usize, mut replica: Box<Replica<Keys>>) -> Option<Replica<Keys>> {
         replica.use_slices(SHARD_SLICE_BYTES);
-        // On a failing disk the shard still serves reads, and its first write reports the error.
+        // On a failing disk the shard still serves reads. The next commit reports the error.
         let folder = self.folder.as_mut().filter(|_| self.retry_at == 0);
         if folder.is_none_or(|folder| folder.repair(&name(shard), &mut replica).unwrap_or(true)) {
             return Some(*replica);
         }
-        self.repairing = Some((shard, replica));
+        self.repairing.insert(shard, replica);
         None
     }
 
-    /// Returns the shard that is read, and whose recovery goes on with a snapshot.
-    pub(crate) fn repairing(&self) -> Option<usize> {
-        self.repairing.as_ref().map(|(shard, _)| *shard)
+    /// Returns the shards that are read, and whose recovery goes on with a snapshot. They write these one after the other.
+    pub(crate) fn repairing(&self) -> impl Iterator<Item = usize> {
+        self.repairing.keys().copied()
     }
 
     /// Returns the shard that is partly read.
@@ -326,7 +328,7 @@ impl Disk {
             retry_at: 0,
             ids: BTreeMap::new(),
             opening: None,
-            repairing: None,
+            repairing: BTreeMap::new(),
             closing: None,
             has_close_failed: false,
         }

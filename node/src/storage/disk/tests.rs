@@ -167,12 +167,20 @@ fn a_large_shard_is_saved_in_steps_while_it_opens_after_a_torn_log() {
         keys.set_awaited(key < 100);
         log.store(&mut keys, 0).unwrap();
     }
+    let open_lazily = |disk: &SimulatedDisk| {
+        let folder = Folder::open_simulated(disk).unwrap();
+        Disk::over(folder, Sharding::default(), Durability::Always, true, ReplicaId::random).unwrap()
+    };
+    // The room in a missing directory counts as none.
+    let (mut full, _) = open_lazily(&disk.crash(|len| len / 2));
+    full.data = Some("missing".into());
+    while full.recover_some(0).unwrap().is_none() {
+        assert!(!full.is_saving());
+    }
     for fails in [false, true] {
         let disk = disk.crash(|len| len / 2);
-        let folder = Folder::open_simulated(&disk).unwrap();
-        let (mut log, mut keys) =
-            Disk::over(folder, Sharding::default(), Durability::Always, true, ReplicaId::random).unwrap();
-        while log.repairing().is_none() {
+        let (mut log, mut keys) = open_lazily(&disk);
+        while log.repairing().next().is_none() {
             assert!(log.recover_some(0).unwrap().is_none());
         }
         if fails {
