@@ -34,6 +34,8 @@ const MAX_NAME_BYTES: usize = 200;
 
 /// The number of bytes after which a step of a recovery ends: a few milliseconds of work with small values.
 const MAX_STEP_BYTES: u64 = 64 << 10;
+/// The bytes of a snapshot that take as long as one of a record, whose facts are applied one by one.
+const RECORD_WEIGHT: u64 = 4;
 
 impl Folder {
     /// Opens a folder on a disk.
@@ -228,7 +230,7 @@ impl Folder {
         })
     }
 
-    /// Reads about 64 KiB: the next [slices](Replica::use_slices) of the snapshot, or the next records after it. The
+    /// Reads about 64 KiB of the [slices](Replica::use_slices) of the snapshot, or 16 KiB of the records after it. The
     /// last step yields the replica.
     ///
     /// # Errors
@@ -260,8 +262,9 @@ impl Folder {
         // Records that are carried over to another log keep their order.
         let (rest, mut at) = (root.found.get(partial.records..).unwrap_or_default(), partial.meter.done);
         let begins_in_time = |(_, frame): &&(u64, Range<u64>)| {
-            at += frame.end - frame.start;
-            at - (frame.end - frame.start) < end
+            let start = at;
+            at += RECORD_WEIGHT * (frame.end - frame.start);
+            start < end
         };
         let count = rest.iter().take_while(begins_in_time).count();
         read_records(&*self.disk, &rest[..count], |record, file, frame| {
