@@ -129,6 +129,38 @@ impl<T> Many<T> {
         element
     }
 
+    fn remove_run(&mut self, order: impl Fn(&T) -> Ordering) -> Vec<Vec<T>> {
+        let bound = |many: &Self, tie| many.find(|it| order(it).then(tie)).unwrap_or_else(|place| place);
+        let end = bound(self, Ordering::Less);
+        if end == bound(self, Ordering::Greater) {
+            return Vec::new();
+        }
+        // This may split the block in which the run begins.
+        let (last, end) = self.make_room(end);
+        let (first, start) = bound(self, Ordering::Greater);
+        let mut run: Vec<Vec<T>> = Vec::new();
+        if first < last {
+            run.push(self.blocks[first].split_off(start));
+            run.extend(self.blocks.drain(first + 1..last));
+        }
+        let (last, start) = if first < last { (first + 1, 0) } else { (first, start) };
+        run.push(self.blocks[last].drain(start..end).collect());
+        for at in (first..=last).rev() {
+            match self.blocks[at].len() {
+                0 => _ = self.blocks.remove(at),
+                len => self.blocks[at].shrink_to(4 * len),
+            }
+        }
+        let removed: usize = run.iter().map(Vec::len).sum();
+        self.len -= removed;
+        // Adding up the remaining ones again is faster.
+        self.sum.take_if(|_| removed > self.len);
+        if let Some(sum) = &mut self.sum {
+            sum.total -= run.iter().flatten().map(sum.amount).sum::<i128>();
+        }
+        run
+    }
+
     /// Splits the block if too many elements come after the position. Returns the new position.
     fn make_room(&mut self, (block, at): Place) -> Place {
         let len = self.blocks[block].len();
@@ -363,28 +395,13 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// Removes and returns `n` elements from a place on. Another one must follow them.
-    pub(crate) fn remove_run(&mut self, mut place: Place, n: usize) -> Vec<T> {
-        let mut run = Vec::with_capacity(n);
-        let Inner::Other(Pointer(Some(many))) = &mut self.0 else { return run };
-        while run.len() < n {
-            // Few elements follow each part of the run, so few are moved.
-            let (block, at) = many.make_room(place);
-            let elements = &mut many.blocks[block];
-            run.extend(elements.drain(at..elements.len().min(at + n - run.len())));
-            elements.shrink_to(2 * elements.len());
-            place = if elements.is_empty() {
-                many.blocks.remove(block);
-                (block, 0)
-            } else {
-                (block + 1, 0)
-            };
-        }
-        many.len -= n;
-        if let Some(sum) = &mut many.sum {
-            sum.total -= run.iter().map(sum.amount).sum::<i128>();
-        }
-        if many.len == 1 {
+    /// Removes and returns all elements that `order` considers equal. Whole blocks are moved, and not copied.
+    pub(crate) fn remove_run(&mut self, order: impl Fn(&T) -> Ordering) -> Vec<Vec<T>> {
+        let Inner::Other(Pointer(Some(many))) = &mut self.0 else {
+            return alloc::vec![self.take_out(|element| order(element).is_eq()).into_vec()];
+        };
+        let run = many.remove_run(order);
+        if many.len < 2 {
             *self = core::mem::take(self).into_few().into();
         }
         run
@@ -528,11 +545,11 @@ mod tests {
             let (mut blocks, mut all) = (Blocks::default(), (0..len).collect::<Vec<_>>());
             (0..len).for_each(|n| blocks.insert(blocks.find(|other: &u16| other.cmp(&n)).unwrap_err(), n));
             blocks.keep_sum(|n| (*n).into());
-            for (at, n) in runs.into_iter().chain([(0, u16::MAX)]) {
-                let at = usize::from(at) % all.len();
-                let n = usize::from(n / 7).min(all.len() - at - 1);
-                let place = blocks.find(|other| other.cmp(&all[at])).unwrap();
-                prop_assert!(blocks.remove_run(place, n).into_iter().eq(all.drain(at..at + n)));
+            for (from, n) in runs.into_iter().chain([(1, u16::MAX), (0, u16::MAX)]) {
+                let run = from % len..from % len + n / 7;
+                let order = |n: &u16| if run.contains(n) { Ordering::Equal } else { n.cmp(&run.start).then(Ordering::Greater) };
+                let removed = blocks.remove_run(order);
+                prop_assert!(removed.into_iter().flatten().eq(all.extract_if(.., |n| run.contains(n))));
                 assert_invariants(&blocks);
                 prop_assert!(blocks.iter().eq(&all));
                 prop_assert_eq!(blocks.sum(|n| (*n).into()), all.iter().map(|n| i128::from(*n)).sum());

@@ -18,6 +18,7 @@ mod logged;
 #[cfg(feature = "std")]
 mod packing;
 mod replicated;
+mod resets;
 pub(crate) mod slicer;
 mod undo;
 pub(crate) mod watcher;

@@ -179,12 +179,24 @@ pub struct Selection<'a> {
     /// True if the events are undone, as if they had never arrived. Otherwise their facts were
     /// removed elsewhere.
     is_undone: bool,
+    /// True if the first and the last fact of each replica in a leaf may stand for all of them.
+    is_ends_only: bool,
 }
 
 impl<'a> Selection<'a> {
     /// Selects all facts.
-    pub(super) const ALL: Self =
-        Selection { by_slot: Vec::new(), bits: Vec::new(), events: None, is_undone: false };
+    pub(super) const ALL: Self = Selection {
+        by_slot: Vec::new(),
+        bits: Vec::new(),
+        events: None,
+        is_undone: false,
+        is_ends_only: false,
+    };
+
+    /// Selects at least the first and the last fact of each replica in each leaf.
+    pub(super) fn ends() -> Self {
+        Selection { is_ends_only: true, ..Selection::ALL }
+    }
 
     /// Selects the facts of events that are undone.
     pub(super) fn of_undone(names: &'a Names, events: &'a Version) -> Self {
@@ -205,6 +217,10 @@ impl<'a> Selection<'a> {
         self.is_undone
     }
 
+    pub(super) fn is_ends_only(&self) -> bool {
+        self.is_ends_only
+    }
+
     /// Selects the facts of `events`, in a state with these names.
     pub fn new(names: &'a Names, events: &'a Version) -> Self {
         let by_slot = names.ids().iter().map(|id| events.of(*id)).collect();
@@ -218,7 +234,7 @@ impl<'a> Selection<'a> {
                 bits[word] |= bit;
             }
         }
-        Selection { by_slot, bits, events: Some((names, events)), is_undone: false }
+        Selection { by_slot, bits, events: Some((names, events)), is_undone: false, is_ends_only: false }
     }
 
     /// Returns true if an event is selected, given its full dot.

@@ -17,8 +17,11 @@ use super::{
     Settled, Settling, Translation,
 };
 use crate::blocks::{Blocks, Few, Place};
-use crate::causality::{Dot, Names, ReplicaId, Tag, Version};
+use crate::causality::{Dot, Names, Tag, Version};
 use crate::counts::compared;
+
+/// The fewest kills of one writer's facts that are removed as a run. It is small in tests, so that these include runs.
+const MIN_LONG_RUN: usize = if cfg!(test) { 2 } else { 16 };
 
 /// A leaf of a dot store: live facts, each with the dot of its event.
 ///
@@ -99,22 +102,22 @@ impl<V> Dots<V> {
             from.map_or(Ok((0, 0)), |from| self.facts.find(|(tag, _)| names.dot(*tag).cmp(&from)));
         // The first fact may be combined with the sum of the earlier parts.
         let facts = self.facts.iter_from(self.facts.before(place).unwrap_or(place));
-        // Each sum has its first and its last fact, and the number of facts before that one.
-        let mut sums = Vec::<([Tag; 2], V, usize)>::new();
+        // Each sum has its first and its last fact.
+        let mut sums = Vec::<([Tag; 2], V)>::new();
         for (tag, value) in facts.take_while(|(tag, _)| to.is_none_or(|to| names.dot(*tag) < to)) {
             if settling.is_new(*tag)
-                && let Some(([_, last], sum, count)) = sums.last_mut()
+                && let Some(([_, last], sum)) = sums.last_mut()
                 && last.slot() == tag.slot()
                 && let Some(both) = combine(sum, value)
             {
-                (*last, *sum, *count) = (*tag, both, *count + 1);
+                (*last, *sum) = (*tag, both);
             } else {
-                sums.push(([*tag; 2], value.clone(), 0));
+                sums.push(([*tag; 2], value.clone()));
             }
         }
-        for ([first, last], sum, count) in sums.into_iter().filter(|(.., count)| *count > 0) {
+        for ([first, last], sum) in sums.into_iter().filter(|([first, last], _)| first != last) {
             // Dropping a value may panic, so these are dropped last.
-            let _combined = self.find(names, first).map(|place| self.facts.remove_run(place, count));
+            let _combined = self.remove_run(names, first, last.counter() - 1);
             if let Ok(place) = self.find(names, last) {
                 self.facts.replace(place, (last, sum));
             }
@@ -134,11 +137,15 @@ impl<V> Dots<V> {
         self.facts.iter().map(|(tag, value)| (names.dot(*tag), value))
     }
 
-    /// Returns the replicas that have live facts here, in order. `O(log n)` for each.
-    pub(crate) fn writers<'a>(&'a self, names: &'a Names) -> impl Iterator<Item = ReplicaId> {
-        let writer_at = |place| self.facts.get(place).map(|(tag, _)| names.id(tag.slot()));
-        core::iter::successors(writer_at((0, 0)), move |last| {
-            writer_at(self.facts.find(|(tag, _)| names.id(tag.slot()).cmp(last).then(Ordering::Less)).err()?)
+    /// Returns the first and the last live fact of each replica, in order. `O(log n)` for each.
+    pub(super) fn ends<'a>(&'a self, names: &'a Names) -> impl Iterator<Item = [&'a (Tag, V); 2]> {
+        let mut next = (0, 0);
+        core::iter::from_fn(move || {
+            let first = self.facts.get(next)?;
+            let writer = names.id(first.0.slot());
+            next =
+                self.facts.find(|(tag, _)| names.id(tag.slot()).cmp(&writer).then(Ordering::Less)).err()?;
+            Some([first, self.facts.get(self.facts.before(next)?)?])
         })
     }
 
@@ -165,25 +172,32 @@ impl<V> Dots<V> {
         self.facts.remove(place)
     }
 
+    /// Removes the facts of one writer, from one fact up to a counter.
+    fn remove_run(&mut self, names: &Names, first: Tag, last: u64) -> Vec<Vec<(Tag, V)>> {
+        self.facts.remove_run(|(tag, _)| {
+            let is_within = tag.slot() == first.slot() && (first.counter()..=last).contains(&tag.counter());
+            if is_within { Ordering::Equal } else { by_dot(names, *tag, first) }
+        })
+    }
+
+    /// Removes many facts of one writer without a search for each, if all are live and no other is between them.
+    /// The reset of a hot counter names such a run.
+    #[inline]
+    fn remove_long_run(&mut self, names: &Names, dots: &[Dot]) -> Option<Vec<Vec<(Tag, V)>>> {
+        let first = names.tag(*dots.first().filter(|_| dots.len() >= MIN_LONG_RUN)?)?;
+        let live = self.facts.iter_from(self.find(names, first).ok()?).map(|(tag, _)| *tag);
+        let is_run = live.take(dots.len()).eq(dots.iter().map(|dot| Tag::new(first.slot(), dot.counter())));
+        is_run.then(|| self.remove_run(names, first, dots[dots.len() - 1].counter()))
+    }
+
     /// Removes the facts within a horizon. All of them were seen, so none can be ahead.
-    fn sweep(&mut self, horizon: &Version, names: &Names) -> Few<(Tag, V)> {
+    fn sweep(&mut self, horizon: &Version, names: &Names) -> Vec<Vec<(Tag, V)>> {
         // The shorter one of horizon and facts is walked through, and the other one searched.
         if horizon.interval_count() >= self.facts.len() {
-            return self.facts.take_out(|(tag, _)| horizon.contains(names.dot(*tag)));
+            return alloc::vec![self.facts.take_out(|(tag, _)| horizon.contains(names.dot(*tag))).into_vec()];
         }
-        let mut dead = Few::new();
-        for (replica, first, last) in horizon.intervals() {
-            let Some(slot) = names.slot(replica) else { continue };
-            loop {
-                let (Ok(place) | Err(place)) = self.find(names, Tag::new(slot, first));
-                let next = self.facts.get(place).map(|(tag, _)| *tag);
-                if next.is_none_or(|tag| tag.slot() != slot || tag.counter() > last) {
-                    break;
-                }
-                dead.extend(self.facts.remove(place));
-            }
-        }
-        dead
+        let runs = horizon.intervals().filter_map(|(id, first, last)| Some((names.slot(id)?, first, last)));
+        runs.flat_map(|(slot, first, last)| self.remove_run(names, Tag::new(slot, first), last)).collect()
     }
 
     /// Merges with any facts. It is not inlined, because that would slow down the usual case, a
@@ -411,12 +425,12 @@ impl<V: Clone + Eq> Edit<'_, Dots<V>> {
 impl<V: Clone + Eq> Dots<V> {
     /// [Applies](DotStore::apply) a change, and returns the facts that it has killed. `added` sees each new fact,
     /// also one that the same change kills, and must not panic. A type can keep a sum up to date with them.
-    pub fn apply_and_report(
+    pub fn apply_and_report<F: FnMut(&V)>(
         &mut self,
         mut change: DotsChange<V>,
         applying: &mut Applying<'_>,
-        mut added: impl FnMut(&V),
-    ) -> impl ExactSizeIterator<Item = V> {
+        mut added: F,
+    ) -> impl Iterator<Item = V> + use<V, F> {
         drop(change.events.take_out(|event| !applying.fresh.contains(event.dot)));
         change.events.for_each_mut(|event| {
             // A dead fact stays in its event, since dropping it may panic.
@@ -432,28 +446,38 @@ impl<V: Clone + Eq> Dots<V> {
         // Facts first and kills after them: within one group, an event may kill a fact with a
         // greater dot.
         let Applying { context, fresh, killed, sweeping, .. } = applying;
-        let (names, mut dead) = (&context.names, Few::new());
-        // Starting at the end moves nothing if all of them are removed.
-        for victim in change.events.iter().flat_map(|event| event.kills.iter().rev()) {
-            let fact = names.tag(*victim).and_then(|tag| self.remove(names, tag));
-            if fact.is_none() && !context.seen.contains(*victim) && !fresh.contains(*victim) {
-                killed.push(*victim);
+        let (names, mut dead, mut runs) = (&context.names, Few::new(), Vec::new());
+        let by_writer = |a: &Dot, b: &Dot| a.replica() == b.replica();
+        for victims in change.events.iter().flat_map(|event| event.kills.chunk_by(by_writer).rev()) {
+            if let Some(run) = self.remove_long_run(names, victims) {
+                runs.extend(run);
+                continue;
             }
-            dead.extend(fact);
+            // Starting at the end moves nothing if all of them are removed.
+            for victim in victims.iter().rev() {
+                let fact = names.tag(*victim).and_then(|tag| self.remove(names, tag));
+                if fact.is_none() && !context.seen.contains(*victim) && !fresh.contains(*victim) {
+                    killed.push(*victim);
+                }
+                dead.extend(fact);
+            }
         }
         if !sweeping.is_empty() && !self.is_empty() {
             let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
             let horizons = distinct(events.map(|sweeping| sweeping.horizon).collect());
-            horizons.into_iter().for_each(|horizon| dead.extend(self.sweep(horizon, names)));
+            horizons.into_iter().for_each(|horizon| runs.extend(self.sweep(horizon, names)));
         }
         // Dropping a value may panic. By then everything is done here.
         change.events.iter().for_each(|event| applying.applied.push(event.dot));
-        dead.into_iter().map(|(_, value)| value)
+        dead.into_iter().chain(runs.into_iter().flatten()).map(|(_, value)| value)
     }
 
     /// Removes all facts, in types that [combine](Self::fold) settled ones. This also removes those
     /// that were combined here and are still several elsewhere.
     pub fn clear_folded(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) {
+        if self.len() > cx.max_named() && cx.replaces_all(self) {
+            return self.kill_by_sweep(change, cx);
+        }
         let settled: Few<Tag> =
             self.facts.iter().map(|(tag, _)| *tag).filter(|tag| cx.has_settled(*tag)).collect();
         // Only facts of one writer are combined. The whole horizon would name every writer that there ever was.
@@ -478,6 +502,22 @@ impl<V: Clone + Eq> Dots<V> {
             }
         }
         copy
+    }
+
+    /// Adds an event that kills all facts. It names only the last one of each replica, and those that follow a gap
+    /// or belong to this transaction. It sweeps the others.
+    #[cold]
+    fn kill_by_sweep(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) {
+        let (tag, names, mut kills) = (cx.mint(), cx.names(), SmallVec::new());
+        for [_, (last, _)] in self.ends(names) {
+            let swept = cx.sweep_seen_of(tag, *last);
+            let (Ok(place) | Err(place)) =
+                self.find(names, Tag::new(last.slot(), last.counter().min(swept + 1)));
+            let rest = self.facts.iter_from(place).take_while(|(fact, _)| fact.slot() == last.slot());
+            kills.extend(rest.map(|(fact, _)| names.dot(*fact)));
+        }
+        change.insert(Event { dot: cx.dot(tag), add: None, kills });
+        change.keep(core::mem::take(&mut self.facts), cx);
     }
 
     /// Adds an event that kills all facts, or those of the token, unless there are none.
@@ -585,6 +625,12 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
             let (dot, add) = (names.dot(*tag), Some(value.clone()));
             Event { dot, add, kills: SmallVec::new() }
         };
+        if wanted.is_ends_only() && self.facts.len() > 2 {
+            let ends = self
+                .ends(names)
+                .flat_map(|ends| ends.into_iter().take(if ends[0].0 == ends[1].0 { 1 } else { 2 }));
+            return DotsChange::new(ends.map(event).collect());
+        }
         DotsChange::new(self.facts.iter().filter(|(tag, _)| wanted.has(*tag)).map(event).collect())
     }
 

@@ -125,11 +125,20 @@ pub struct Author {
     pub(crate) keeps_lost: bool,
     /// The day, if an undo log follows the transactions.
     pub(crate) undoable_on: Option<u32>,
+    /// The number of increments beyond which a reset sweeps them.
+    pub(crate) max_named: usize,
 }
 
 impl Author {
     pub(crate) fn new(clock: HybridClock) -> Self {
-        Author { clock, now: None, is_unreported: false, keeps_lost: false, undoable_on: None }
+        Author {
+            clock,
+            now: None,
+            is_unreported: false,
+            keeps_lost: false,
+            undoable_on: None,
+            max_named: usize::MAX,
+        }
     }
 
     pub(crate) fn replica(&self) -> ReplicaId {
@@ -181,7 +190,7 @@ pub(crate) fn system_time() -> u64 {
 struct Rarely {
     /// The events that sweep.
     sweeping: RefCell<Version>,
-    /// The part of the horizon that they sweep, unless one sweeps all of it.
+    /// The events that they sweep, beside the whole horizon if one sweeps that.
     swept: RefCell<Version>,
     sweeps_all: Cell<bool>,
     tokens: Tokens,
@@ -211,6 +220,7 @@ pub struct EditContext<'a> {
     has_killed: Cell<bool>,
     keeps_lost: bool,
     undoable_on: Option<u32>,
+    max_named: usize,
 }
 
 impl<'a> EditContext<'a> {
@@ -239,6 +249,7 @@ impl<'a> EditContext<'a> {
             has_killed: Cell::new(false),
             keeps_lost: author.keeps_lost,
             undoable_on: author.undoable_on,
+            max_named: author.max_named,
         }
     }
 
@@ -341,6 +352,12 @@ impl<'a> EditContext<'a> {
         self.undoable_on
     }
 
+    /// Returns the number of increments beyond which a reset sweeps them.
+    pub(super) fn max_named(&self) -> usize {
+        // An undo log finds the killed facts by their names.
+        if self.is_undoable() { usize::MAX } else { self.max_named }
+    }
+
     /// Returns true if the fact is settled.
     pub(super) fn has_settled(&self, tag: Tag) -> bool {
         self.horizon.is_some_and(|horizon| horizon.contains(self.names.dot(tag)))
@@ -365,10 +382,23 @@ impl<'a> EditContext<'a> {
 
     /// Does the same for the settled events of one fact's writer only.
     pub(super) fn sweep_writer_of(&self, minted: Tag, settled: Tag) {
-        let (rarely, writer) = (self.rarely.get_or_init(Box::default), self.names.id(settled.slot()));
-        rarely.sweeping.borrow_mut().insert(self.dot(minted));
-        self.horizon
-            .inspect(|horizon| _ = rarely.swept.borrow_mut().insert_run(writer, 1, horizon.last(writer)));
+        self.horizon.inspect(|horizon| _ = self.sweep_prefix(minted, settled, horizon));
+    }
+
+    /// Does the same for all events of that writer before this transaction, up to the first gap. Returns their number.
+    pub(super) fn sweep_seen_of(&self, minted: Tag, fact: Tag) -> u64 {
+        self.sweep_prefix(minted, fact, self.seen)
+    }
+
+    fn sweep_prefix(&self, minted: Tag, fact: Tag, events: &Version) -> u64 {
+        let writer = self.names.id(fact.slot());
+        let last = events.prefix(writer);
+        if last > 0 {
+            let rarely = self.rarely.get_or_init(Box::default);
+            rarely.sweeping.borrow_mut().insert(self.dot(minted));
+            rarely.swept.borrow_mut().insert_run(writer, 1, last);
+        }
+        last
     }
 
     /// Returns the events that sweep, and their horizon.
@@ -379,10 +409,18 @@ impl<'a> EditContext<'a> {
 
     #[cold]
     fn take_sweeping(&self) -> Option<(Version, Arc<Version>)> {
-        let (rarely, horizon) = self.rarely.get().zip(self.horizon)?;
-        let (events, swept) = (rarely.sweeping.take(), rarely.swept.take());
-        let is_all = rarely.sweeps_all.get() || swept == **horizon;
-        (!events.is_empty()).then(|| (events, if is_all { Arc::clone(horizon) } else { Arc::new(swept) }))
+        let rarely = self.rarely.get()?;
+        let (events, mut swept) = (rarely.sweeping.take(), rarely.swept.take());
+        if events.is_empty() {
+            return None;
+        }
+        if let Some(horizon) = self.horizon.filter(|horizon| rarely.sweeps_all.get() || swept == ***horizon) {
+            if horizon.covers(&swept) {
+                return Some((events, Arc::clone(horizon)));
+            }
+            swept.union(horizon);
+        }
+        Some((events, Arc::new(swept)))
     }
 
     /// Returns the tokens of the transaction, if it has used any.

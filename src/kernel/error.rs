@@ -98,7 +98,7 @@ impl core::error::Error for Full {}
 pub enum ApplyError {
     /// The state would have to name more than about a million replicas.
     Full,
-    /// The delta depends on settled events that this state does not have: join with a state of the
+    /// The delta depends on [swept](super::Sweep) events that this state does not have: join with a state of the
     /// writer, or of any replica with these events, and then apply the delta.
     Behind,
 }

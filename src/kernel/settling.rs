@@ -132,7 +132,8 @@ impl Settling {
 /// Events that also kill everything that is settled in their places.
 ///
 /// Such an event is in a place where settling combines or drops facts, so it may have seen facts
-/// that its writer could no longer name: see [`Causal::settle`](crate::Causal::settle).
+/// that its writer could no longer name: see [`Causal::settle`](crate::Causal::settle). A [large
+/// reset](crate::Replica::sweep_resets_beyond) sweeps unsettled facts too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
 pub struct Sweep {
@@ -148,7 +149,7 @@ impl Sweep {
     }
 
     /// Returns the horizon of their writer, or where facts are combined, its part for the replicas that had some
-    /// there. A receiver must have seen all of it.
+    /// there. For a large reset it is that part of the writer's version. A receiver must have seen all of it.
     pub fn horizon(&self) -> &Version {
         &self.horizon
     }

@@ -30,6 +30,15 @@ impl EditContext<'_> {
         self.tokens().is_some_and(|tokens| tokens.token.borrow().is_some())
     }
 
+    /// Returns true if a write to a leaf certainly replaces all of its facts. It visits few of them.
+    pub(super) fn replaces_all<V>(&self, leaf: &Dots<V>) -> bool {
+        let names = self.names();
+        let covers = |token: &Version| {
+            leaf.ends(names).all(|[_, (last, _)]| last.counter() <= token.prefix(names.id(last.slot())))
+        };
+        self.tokens().is_none_or(|tokens| tokens.token.borrow().as_ref().is_none_or(covers))
+    }
+
     /// Returns true if the transaction has used any token.
     pub(super) fn has_used_token(&self) -> bool {
         self.tokens().is_some_and(|tokens| tokens.is_used.get())
@@ -122,15 +131,26 @@ impl<S: DotStore> Causal<S> {
     /// Returns the [token](Self::token) of a place that was borrowed from this state.
     #[doc(hidden)]
     pub fn token_of<P: DotStore>(&self, place: &P) -> Version {
-        let mut token = Version::new();
+        self.events_of(place, &Selection::ALL)
+    }
+
+    /// Returns a part of that token which `version` covers, or intersects, iff it does so with the whole. Unless the
+    /// version has gaps, the increments of a counter are not visited.
+    #[doc(hidden)]
+    pub fn token_against<P: DotStore>(&self, place: &P, version: &Version) -> Version {
+        self.events_of(place, &if version.is_prefix() { Selection::ends() } else { Selection::ALL })
+    }
+
+    fn events_of<P: DotStore>(&self, place: &P, wanted: &Selection<'_>) -> Version {
+        let mut events = Version::new();
         // Exporting finds the events in any kind of place.
-        place.export(self.names(), &Selection::ALL).visit(&mut |step| step.insert_into(&mut token));
-        token
+        place.export(self.names(), wanted).visit(&mut |step| step.insert_into(&mut events));
+        events
     }
 
     /// Returns the replicas in the [token](Self::token_of) of a leaf, without visiting all of its facts.
     #[doc(hidden)]
     pub fn writers_of<'a, V>(&'a self, leaf: &'a Dots<V>) -> impl Iterator<Item = ReplicaId> {
-        leaf.writers(self.names())
+        leaf.ends(self.names()).map(|[(first, _), _]| self.names().id(first.slot()))
     }
 }

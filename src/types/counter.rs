@@ -54,7 +54,8 @@ use crate::kernel::{
 /// reading `O(1)`, except after a whole state was decoded or joined: then `O(k)`, until the next
 /// event. Stable ones can be [settled](crate::Causal::settle), which leaves one for each replica (a
 /// few more if sums do not fit 64 bits). If they are never settled, count in batches, or use a
-/// [`PnCounter`](crate::PnCounter).
+/// [`PnCounter`](crate::PnCounter). A reset names each of them, unless it
+/// [sweeps](crate::Replica::sweep_resets_beyond).
 ///
 /// The sum is an `i128`, which cannot overflow with the greatest possible number of dots.
 ///

@@ -86,6 +86,8 @@ struct World {
     steps: Vec<Step>,
     /// Whether replicas write although they lack a cause of an event that they have.
     with_gaps: bool,
+    /// Whether resets sweep unsettled increments too.
+    sweeps: bool,
     dropped: usize,
     refused: usize,
 }
@@ -109,6 +111,7 @@ impl World {
             replicas: (0..REPLICAS).map(replica).collect(),
             steps: Vec::new(),
             with_gaps,
+            sweeps: subject >= 128,
             dropped: 0,
             refused: 0,
         }
@@ -157,6 +160,7 @@ impl World {
     fn write(&mut self, who: usize, writes: &[(u8, u8)]) {
         let (subject, knew) = (self.subject, self.replicas[who].knows.clone());
         let replica = &mut self.replicas[who];
+        replica.settling.sweep_resets_beyond(if self.sweeps { who } else { usize::MAX });
         let run = |shop: &mut kernel::Handle<'_, Shop>| {
             writes.iter().for_each(|(what, n)| write(shop, subject, *what, *n))
         };
@@ -181,7 +185,15 @@ impl World {
             }
             Err(refused) => {
                 assert_eq!(refused, ApplyError::Behind);
-                assert!(who >= MEMBERS, "members have acknowledged all events that others have settled");
+                assert!(
+                    who >= MEMBERS || self.sweeps,
+                    "members have acknowledged all that others have settled"
+                );
+                let knows = replica.knows.iter().chain(steps).copied().collect();
+                assert!(
+                    steps.iter().any(|step| !self.steps[*step].knew.is_subset(&knows)),
+                    "delivery was causal"
+                );
                 assert_eq!(replica.settling.state(), &before);
                 self.refused += 1;
             }
@@ -237,6 +249,12 @@ impl World {
 
     fn check(&self, who: usize) {
         let Member { settling, knows, .. } = &self.replicas[who];
+        for version in self.replicas.iter().map(|other| other.settling.version()) {
+            let store: &Shop = settling.state();
+            let (whole, part) = (settling.token_of(store), settling.token_against(store, version));
+            let compare = |token| (version.covers(token), version.intersects(token));
+            assert!(whole.covers(&part) && compare(&whole) == compare(&part));
+        }
         let bytes = settling.state().encode();
         assert_eq!(Root::decode(&bytes).as_ref(), Ok(settling.state()));
         #[cfg(feature = "serde")]
@@ -290,7 +308,7 @@ fn run(subject: u8, with_gaps: bool, steps: &[[u8; 4]]) -> (usize, usize) {
 }
 
 proptest! {
-    #![proptest_config(crate::random(32))]
+    #![proptest_config(crate::random(64))]
 
     #[test]
     fn settling_changes_no_reading(subject in any::<u8>(), steps in prop::collection::vec(any::<[u8; 4]>(), 1..120)) {

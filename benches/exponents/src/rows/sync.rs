@@ -85,6 +85,14 @@ pub const REPLICAS: &[Row] = &[
         measured(|| replica.flush_log());
         assert_eq!(replica.log_position(), 1);
     }),
+    row("Replica::sweep_resets_beyond", "a reset of n increments", |order| {
+        let mut replica = Replica::<rejoin::Counter>::new();
+        replica.sweep_resets_beyond(0);
+        order.iter().for_each(|_| _ = replica.edit_at(0, |count| count.add(1)));
+        let mut other = replica.fork();
+        measured(|| other.apply(replica.edit_at(0, |count| count.reset()).delta));
+        assert_eq!(other.get(), 0);
+    }),
     row("Replica::has renew_identity, sync::trust", "the same version, n replicas, n times", |order| {
         let mut replica = heard(order);
         let token: Version = [dot(order.len() as u64 / 2, 0)].into_iter().collect();

@@ -130,10 +130,13 @@ impl Newtype for Parts {
     fn apply_facts(&mut self, change: DotsChange<Part>, applying: &mut Applying<'_>) {
         let mut sum = self.kept().take();
         let add = |part: &Part| sum.iter_mut().for_each(|sum| part.add_to(sum));
-        let killed: Vec<Part> = self.numbers.apply_and_report(change, applying, add).collect();
+        let len = self.numbers.len();
+        let killed = self.numbers.apply_and_report(change, applying, add);
         // After a partition, each of many resets may kill a few increments beside a million others.
-        let sum = sum.filter(|_| killed.len() < self.numbers.len());
-        *self.kept() = sum.and_then(|mut sum| sum.subtract(&killed.iter().collect()).then_some(sum));
+        let killed = (2 * self.numbers.len() > len).then(move || killed.collect::<Vec<Part>>());
+        let sum = sum.zip(killed);
+        *self.kept() =
+            sum.and_then(|(mut sum, killed)| sum.subtract(&killed.iter().collect()).then_some(sum));
     }
 
     /// A leaf has no empty places, and the sum stays.
