@@ -10,7 +10,6 @@ use super::error::ErrorReply;
 use super::multi_shard::MultiShard;
 use super::parser::{borrowed, owned};
 use super::reply::Reply;
-use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::request::{Operation, Progress, Request, ShardList};
 use crate::db::waits::Wake;
@@ -301,9 +300,9 @@ impl Connections {
                     reply.waited(has_disk, outcome.answered)
                 }
                 (Some(Step::Unblocked), Wake::Quorum(_)) => reply.error(commands::UNBLOCKED),
-                (Some(Step::Flush), Wake::Removed) => {
+                (Some(Step::Flush(_pin)), Wake::Removed) => {
                     reply.ok();
-                    session.confirm(db, SmallVec::from([0]), reply, before);
+                    session.confirm(db, db.keys.sharding().all().collect(), reply, before);
                 }
                 (step, _) => session.step = step,
             }
@@ -363,12 +362,10 @@ impl Call<'_> {
 
     /// Returns the ticket of this client, if it can wait for a large flush.
     pub(super) fn ticket_for_flush(&self) -> Option<Ticket> {
-        // Transactions, requests in parts and strong ones cannot wait. A quorum is asked afterwards, for the
-        // only shard.
+        // Transactions, requests in parts and strong ones cannot wait.
         let session = &self.session;
         let is_whole = !session.is_in_transaction && session.multi_shard.is_none() && !self.db.is_strong();
-        (is_whole && (session.level == Consistency::One || self.db.keys.has_one_log()))
-            .then(|| session.ticket())
+        is_whole.then(|| session.ticket())
     }
 }
 
@@ -379,7 +376,7 @@ mod tests {
     use super::*;
     use crate::api::redis::multi_shard::Split;
     use crate::cluster::Settings;
-    use crate::cluster::quorum::Wanted;
+    use crate::cluster::quorum::{Consistency, Wanted};
     use crate::keyspace::entry::stream::{Delivery, Id, Mark};
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
@@ -450,6 +447,20 @@ mod tests {
                 .advance(&mut db, request, wake, &answer);
         }
         assert_eq!((parts, &reply.bytes[..], db.keys.stored()), (5, &b":1\r\n"[..], 0));
+    }
+
+    #[test]
+    fn a_flush_of_many_shards_is_executed_in_parts_before_its_quorum() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default());
+        let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+        let session = &mut Session { is_authenticated: true, level: Consistency::All, ..Session::default() };
+        (0..20_000_u32).for_each(|n| _ = db.keys.increment(&n.to_be_bytes(), 1));
+        Execution { clients, session, reply, args: &[b"FLUSHALL"] }.begin(&mut db);
+        let Some(Step::Request(pending)) = session.step.take() else { panic!("it has no read quorum") };
+        let mut execution = Execution { clients, session, reply, args: &[b"FLUSHALL"] };
+        execution.advance(&mut db, pending.request, Wake::Retry, &[]);
+        assert!(matches!(session.step, Some(Step::Flush(_))) && reply.bytes.is_empty());
+        assert_eq!((db.keys.len(), db.keys.stored()), (0, 20_000));
     }
 
     #[test]

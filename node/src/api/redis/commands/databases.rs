@@ -143,7 +143,10 @@ fn flush(call: &mut Call<'_>, databases: &[Database]) -> Outcome {
         return Err(SYNTAX.into());
     }
     match call.ticket_for_flush() {
-        Some(ticket) if call.db.flush_lazily(databases, ticket) => call.session.step = Some(Step::Flush),
+        Some(ticket) if call.db.flush_lazily(databases, ticket) => {
+            let shards: Vec<usize> = call.db.keys.sharding().all().collect();
+            call.session.step = Some(Step::Flush(call.db.pin(&shards)));
+        }
         Some(_) => call.reply.ok(),
         None => {
             databases.iter().for_each(|database| call.db.keys.clear(*database, call.shards()));
