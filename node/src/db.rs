@@ -97,7 +97,6 @@ pub(crate) struct Node {
     pub(crate) memory_limit: Arc<AtomicU64>,
     /// Asks the process to stop, as a signal does.
     pub(crate) shutdown: Arc<Notify>,
-    /// Wakes the task that connects to other nodes. Polling would double the CPU time of an idle node.
     pub(crate) attempt_due: Arc<Notify>,
 }
 

@@ -19,7 +19,7 @@ pub(crate) mod events;
 mod eviction;
 pub(crate) mod expiry;
 mod foreign_increments;
-mod indexing;
+pub(crate) mod indexing;
 mod large_counters;
 pub(crate) mod lazy_free;
 pub(crate) mod members;
@@ -64,6 +64,7 @@ use crate::keyspace::entry::{
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::foreign_increments::ForeignIncrements;
+use crate::keyspace::indexing::{Indexed, MAX_FREED};
 use crate::keyspace::large_counters::LargeCounters;
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
@@ -73,7 +74,7 @@ use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
 use crate::keyspace::summary::Summary;
 use crate::keyspace::trim::Trim;
-use crate::system::clock;
+use crate::system::{clock, free_aside};
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Keyspace {
@@ -399,11 +400,7 @@ impl Keyspace {
 
     /// Puts a replica into memory.
     pub(crate) fn load(&mut self, root: usize, replica: Replica<Keys>) {
-        self.put(root, replica);
-        if root != CLUSTER {
-            self.reindex(root);
-            self.prepare_ranks(root);
-        }
+        if root == CLUSTER { self.put(root, replica) } else { self.load_indexed(root, Indexed::new(replica)) }
     }
 
     fn put(&mut self, root: usize, mut replica: Replica<Keys>) {
@@ -417,20 +414,13 @@ impl Keyspace {
         }
     }
 
-    /// Replaces the only shard. Any key may have changed then.
-    pub(crate) fn replace_all(&mut self, replica: Replica<Keys>) {
-        self.keep_logs();
-        self.load(0, replica);
-        self.use_slices();
-        self.bound_buffers(None, 0);
-        self.changes.end_all();
-        self.signal_all_ready();
-    }
-
     /// Takes a shard out of memory, once it is stored. Watches of its keys go on: the writes of other nodes end
     /// them when it is opened again.
     pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
-        self.indexes[shard] = Index::default();
+        let index = std::mem::take(&mut self.indexes[shard]);
+        if index.len() > MAX_FREED {
+            free_aside(index);
+        }
         self.unindexed.remove(&shard);
         self.loaded.remove(shard);
         self.appended(shard);

@@ -19,7 +19,7 @@ mod requests;
 mod tests;
 
 use rejoin::sync::Snapshot;
-use rejoin::{Causal, Codec, Delta, Replica};
+use rejoin::{Codec, Delta, Replica};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use self::draft::{Draft, Execute};
@@ -34,7 +34,9 @@ use crate::config::EventClasses;
 use crate::error::{Cause, Error};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
+use crate::keyspace::indexing::Indexed;
 use crate::storage::disk::Disk;
+use crate::system::free_aside;
 use crate::ticket::Ticket;
 
 /// The default timeout of a request, in milliseconds. It outlasts several elections.
@@ -84,7 +86,7 @@ impl Db {
     fn in_role(role: Role, replica: Replica<Keys>, node: Node) -> Self {
         let keys = Keyspace::sequential();
         let mut db = Db { role, ..Db::new(Disk::none(), keys, None, Settings::default(), node) };
-        db.keys.replace_all(replica);
+        db.keys.replace_all(Indexed::new(replica));
         db.check_memory();
         db
     }
@@ -228,7 +230,7 @@ impl Db {
     }
 
     /// Replaces the keys by a snapshot that ends before an index, unless they are that far already.
-    pub(crate) fn install(&mut self, next_index: u64, head: Head, state: Causal<Keys>) {
+    pub(crate) fn install(&mut self, next_index: u64, head: Head, keys: Indexed) {
         let strong = self.role.strong();
         if next_index > strong.next_index {
             (strong.next_index, strong.head, strong.draft, strong.heard_at) = (next_index, head, None, None);
@@ -236,9 +238,11 @@ impl Db {
             // A subscription that is about to begin must not get messages from before the gap.
             self.waits.woken.retain(|(_, wake)| !matches!(wake, Wake::Published(_)));
             self.pubsub.has_gap = true;
-            self.keys.replace_all(Replica::over(state));
+            self.keys.replace_all(keys);
             self.keys.set_now(head.now);
             self.keys.set_lag(head.lag);
+        } else {
+            free_aside(keys);
         }
     }
 

@@ -1,16 +1,55 @@
+//! The index and the ranks of a shard that comes into memory.
+//!
 //! A shard that is opened while clients are served gets its index and its ranks in steps. Its requests wait for the
 //! last one. Writes of other nodes need not: they update the index for their own keys.
 
 use rejoin::Replica;
 
-use super::entry::{Blob, Keys};
+use super::entry::{Blob, Keys, Sorted};
 use super::expiry::{Index, deadline_of};
 use super::{Keyspace, after};
+use crate::system::free_aside;
 
 /// The number of keys, and of members of their sorted sets, that a step visits: a few milliseconds of work.
 const STEP_BUDGET: usize = if cfg!(test) { 16 } else { 4_096 };
 
+/// The most deadlines that the event loop frees itself: about a millisecond of work.
+pub(super) const MAX_FREED: usize = 10_000;
+
+/// A shard with its index and its ranks. Any thread can build them.
+pub(crate) struct Indexed(Replica<Keys>, Index);
+
+impl Indexed {
+    pub(crate) fn new(replica: Replica<Keys>) -> Self {
+        let unpacked = replica.iter().filter(|(_, entry)| !entry.is_packed());
+        unpacked.filter_map(|(_, entry)| entry.get().view().ranked()).for_each(Sorted::prepare_ranks);
+        let index = Index::of(&replica);
+        Indexed(replica, index)
+    }
+}
+
 impl Keyspace {
+    pub(super) fn load_indexed(&mut self, shard: usize, Indexed(replica, index): Indexed) {
+        self.put(shard, replica);
+        self.indexes[shard] = index;
+    }
+
+    /// Replaces the only shard. Any key may have changed then.
+    pub(crate) fn replace_all(&mut self, keys: Indexed) {
+        self.keep_logs();
+        self.discard();
+        self.load_indexed(0, keys);
+        self.use_slices();
+        self.bound_buffers(None, 0);
+        self.changes.end_all();
+        self.signal_all_ready();
+    }
+
+    /// Frees the only shard, on another thread.
+    pub(crate) fn discard(&mut self) {
+        Some(self.unload(0)).filter(|keys| !keys.is_empty()).into_iter().for_each(free_aside);
+    }
+
     /// Does what [`load`](Self::load) does, in steps if the shard is large.
     pub(crate) fn open(&mut self, shard: usize, replica: Replica<Keys>) {
         self.put(shard, replica);

@@ -7,6 +7,7 @@ use rejoin::Total;
 use rejoin::kernel::SortedMap;
 
 use super::blob::Blob;
+use crate::system::free_aside;
 
 /// The most members of a set that has no ranks until they are read. Sorting them takes microseconds.
 pub(super) const MAX_UNRANKED: usize = 64;
@@ -53,7 +54,7 @@ impl Ranks {
     pub(super) fn invalidate(&mut self) {
         let Ranks { rows, .. } = std::mem::take(self);
         if rows.len() > MAX_FREED_ROWS {
-            _ = std::thread::Builder::new().name("lazy-free".into()).spawn(move || drop(rows));
+            free_aside(rows);
         }
     }
 

@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{EntryPayload, LogIdOptionExt};
-use rejoin::Causal;
+use rejoin::{Causal, Replica};
 use tokio::sync::mpsc;
 
 use super::log::{Entry, size};
@@ -22,6 +22,7 @@ use crate::db::handle::Handle;
 use crate::db::proposal::{Head, decode, encode};
 use crate::error::Error;
 use crate::keyspace::entry::Keys;
+use crate::keyspace::indexing::Indexed;
 use crate::storage::parts::read_part;
 use crate::storage::strong::{ADVICE, Image, NewFile, SNAPSHOT};
 
@@ -247,10 +248,10 @@ impl RaftStateMachine<Types> for Machine {
                 io::copy(&mut file, new.output())?;
                 files.replace(new, &at)?;
             }
-            Ok((head, state))
+            Ok((head, Indexed::new(Replica::over(state))))
         };
-        let ((head, state), next_index) = (blocking(store).await?, position.last_log_id.next_index());
-        self.handle.run(move |db| db.install(next_index, head, state)).await.map_err(io::Error::other)?;
+        let ((head, keys), next_index) = (blocking(store).await?, position.last_log_id.next_index());
+        self.handle.run(move |db| db.install(next_index, head, keys)).await.map_err(io::Error::other)?;
         (self.position, self.log_bytes) = (position.clone(), 0);
         Ok(())
     }

@@ -11,6 +11,7 @@ use super::machine::{self, Position};
 use crate::db::proposal::{decode, encode};
 use crate::db::{Db, Node};
 use crate::keyspace::entry::Keys;
+use crate::keyspace::indexing::Indexed;
 use crate::storage::strong::{DIRECTORY, RESTORED, SNAPSHOT, Voter};
 
 /// The size of the entries that are read at a time, in bytes.
@@ -36,7 +37,7 @@ pub(crate) fn read(data: &Path) -> io::Result<Option<(Vec<u8>, Replica<Keys>)>> 
     }
     let mut next = decode::<Position>(&position).map_err(io::Error::other)?.last_log_id.next_index();
     let mut db = Db::committed(Node::default(), None);
-    db.install(next, head, state);
+    db.install(next, head, Indexed::new(Replica::over(state)));
     let log = open()?;
     // A gap would follow a snapshot that had just arrived.
     while let entries = log.entries(next..u64::MAX, READ_BYTES)?

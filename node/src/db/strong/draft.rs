@@ -236,3 +236,10 @@ impl Draft {
             && watch.keys.iter().all(is_unchanged)
     }
 }
+
+/// A former leader goes on serving its clients.
+impl Drop for Draft {
+    fn drop(&mut self) {
+        self.db.keys.discard();
+    }
+}

@@ -65,7 +65,7 @@ fn done(answer: &str) -> Vec<Result<Answer, Error>> {
 impl Member {
     fn new(id: u64) -> Self {
         let mut db = Db::committed(Node::default(), None);
-        db.install(1, Head::at(START), Causal::default());
+        db.install(1, Head::at(START), Indexed::new(Replica::new()));
         Member { batches: db.connect(id), db, records: None, system_clock: || START }
     }
 
@@ -152,7 +152,7 @@ fn no_reader_snapshot_or_client_sees_a_write_before_its_commit() {
     let leader = &mut group.nodes[0];
     let (.., mut snapshot) = leader.db.capture().unwrap();
     let slices = std::iter::from_fn(|| leader.db.keys.replica_mut(0).next_slice(&mut snapshot));
-    assert!(Causal::<Keys>::from_slices(slices).unwrap().is_empty());
+    assert!(rejoin::Causal::<Keys>::from_slices(slices).unwrap().is_empty());
     assert_eq!((leader.count(), leader.answers(), leader.sent().len()), (0, vec![], 0));
     group.commit(records);
     assert_eq!((group.nodes[0].answers(), group.nodes[1].count()), (done("1"), 1));
@@ -232,7 +232,7 @@ fn a_snapshot_makes_the_writes_that_were_sent_unknown() {
     let mut group = Group::new();
     group.nodes[1].submit(Some(write("increment")));
     group.nodes[1].sent();
-    group.nodes[1].db.install(9, Head::at(START), Causal::default());
+    group.nodes[1].db.install(9, Head::at(START), Indexed::new(Replica::new()));
     group.nodes[1].db.apply(9, Some(&begin(0))).unwrap();
     assert_eq!((group.nodes[1].answers(), group.nodes[1].sent().len()), (vec![Err(Error::Unknown)], 0));
 }

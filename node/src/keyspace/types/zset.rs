@@ -58,12 +58,6 @@ impl Keyspace {
         self.get(key)?.view().ranked().map(Sorted::ranks)
     }
 
-    /// Builds the ranks of the large sorted sets in a shard that was loaded.
-    pub(in crate::keyspace) fn prepare_ranks(&self, shard: usize) {
-        let entries = self.replica(shard).iter().filter(|(_, entry)| !entry.is_packed());
-        entries.filter_map(|(_, entry)| entry.get().view().ranked()).for_each(Sorted::prepare_ranks);
-    }
-
     pub(crate) fn score(&self, key: &[u8], member: &[u8]) -> Result<Option<f64>, Error> {
         Ok(self.sorted(key)?.and_then(|members| members.get(member)).map(Field::score))
     }
