@@ -672,6 +672,12 @@ impl Keyspace {
         self.all[self.of(key)].token(|keys| keys.get(key))
     }
 
+    /// Returns a part of that token which a version covers, or intersects, iff it does so with the whole.
+    fn token_against(&self, key: &[u8], version: &Version) -> Version {
+        let shard = &self.all[self.of(key)];
+        shard.get(key).map_or_default(|entry| shard.token_against(entry, version))
+    }
+
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
         self.index_as(shard, key, self.find(shard, key).map_or_default(Summary::of))

@@ -263,8 +263,6 @@ impl Keyspace {
     pub(crate) fn set_catching_up(&mut self, is_catching_up: bool) {
         if !is_catching_up {
             self.invalidate_increments();
-        } else if !self.is_catching_up {
-            self.write_successors();
         }
         self.is_catching_up = is_catching_up;
     }

@@ -1,6 +1,7 @@
 //! The numbers of a cache that have many unsettled increments, because a member is away.
 //!
-//! A reset names all increments of a number in one event, and takes five times their memory on each node meanwhile.
+//! A reset removes all increments of a number in one event. A snapshot or a transfer that runs meanwhile copies them
+//! several times.
 //! A hot counter is the last key that a policy evicts, so by then that would be far beyond the limit.
 
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@
 //! computed from other keys, it spares what other nodes have written meanwhile, since it has not read that.
 //!
 //! A node that is [catching up](crate::cluster::catch_up) must not reset the increments that arrive meanwhile. It spares
-//! later facts beneath a string too, and leaves a counter whole that has both kinds. It has no successors.
+//! later facts beneath a string and with any successor, and leaves a counter whole that has both kinds.
 //!
 //! The changed pages of a string count as members. Its text goes first, so no node reads a string with holes.
 //!
@@ -277,12 +277,10 @@ impl Keyspace {
         } else if let Some(flush) = self.flushes.get(&Database::of(key)) {
             // The write must not show the old value with it.
             let (shard, (next, last)) = (self.of(key), &flush.next);
-            let may_be_old = || self.is_large(key) || self.token(key).intersects(&flush.before[shard]);
+            let old = &flush.before[shard];
+            let may_be_old = || self.is_large(key) || self.token_against(key, old).intersects(old);
             if (shard, Some(key)) > (*next, last.as_deref()) && !flush.written.contains(key) && may_be_old() {
-                self.hidden.insert(
-                    key.into(),
-                    Removal { seen: Some(flush.before[shard].clone()), ..Removal::default() },
-                );
+                self.hidden.insert(key.into(), Removal { seen: Some(old.clone()), ..Removal::default() });
             }
         }
     }
@@ -301,13 +299,6 @@ impl Keyspace {
             self.erase(key);
         }
         successor.into_iter().for_each(|write| write(self, key, seen.as_ref()));
-    }
-
-    /// Completes the removals that have a successor.
-    pub(super) fn write_successors(&mut self) {
-        let replaced = self.hidden.iter().filter(|(_, removal)| removal.successor.is_some());
-        let replaced: Vec<Blob> = replaced.map(|(key, _)| key.clone()).collect();
-        replaced.iter().for_each(|key| self.reveal(key));
     }
 
     /// Removes the facts of a key that a version covers.
@@ -438,15 +429,13 @@ impl Keyspace {
         is_deferred
     }
 
-    /// Runs a write that replaces a key: at once, or after a large value is removed in parts. It would also replace
-    /// the increments that arrive meanwhile, so a node that is catching up cannot wait.
+    /// Runs a write that replaces a key: at once, or after a large value is removed in parts.
     pub(super) fn store(
         &mut self,
         key: &[u8],
         write: impl FnOnce(&mut Self, &[u8], Option<&Version>) + Send + 'static,
     ) {
-        let may_wait = matches!(self.deferral, Deferral::Allowed) && !self.is_catching_up;
-        let is_large = may_wait && self.is_large(key) && self.has(key);
+        let is_large = matches!(self.deferral, Deferral::Allowed) && self.is_large(key) && self.has(key);
         let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else {
             return write(self, key, None);
         };
@@ -638,7 +627,8 @@ impl Keyspace {
         };
         more.sorted.get().into_iter().for_each(Sorted::drop_ranks);
         // A counter cannot be reset in part.
-        let is_later = |added: &Added| seen.is_some_and(|seen| !seen.covers(&shard.token_of(added)));
+        let is_later =
+            |added: &Added| seen.is_some_and(|seen| !seen.covers(&shard.token_against(added, seen)));
         let names = |fields: &DotMap<Blob, Field>| -> Vec<Blob> {
             let next = fields.iter().skip(first).take(len);
             next.filter(|(_, field)| !field.added.get().is_some_and(is_later))

@@ -81,7 +81,7 @@ impl Keyspace {
         let next = due.last().filter(|_| due.len() < len || len == max_len).cloned();
         // The members that have answered may not know a later write, and may prolong the key yet.
         due.retain(|(_, key)| {
-            permit.version.covers(&self.token(key))
+            permit.version.covers(&self.token_against(key, &permit.version))
                 && !self.hidden.contains_key(key)
                 && own.is_none_or(|own| !self.has_foreign_increments(key, None, own))
         });
@@ -106,7 +106,7 @@ impl Keyspace {
         let shard = &self.all[self.of(key)];
         // Each write that has seen the deadline writes it again, so the members need not be visited.
         let is_covered = self.entry(self.of(key), key).is_some_and(|entry| {
-            [shard.token_of(&entry.text), shard.token_of(&entry.extras)]
+            [shard.token_of(&entry.text), shard.token_against(&entry.extras, &permit.version)]
                 .iter()
                 .all(|token| permit.version.covers(token))
         });

@@ -53,7 +53,7 @@ impl Keyspace {
     /// Returns the keys of a shard that have facts beyond a version. It visits all facts.
     pub(super) fn written_since(&self, shard: usize, before: &Version) -> Vec<Blob> {
         let keys = self.all[shard].iter().map(|(key, _)| key);
-        keys.filter(|key| !before.covers(&self.token(key))).cloned().collect()
+        keys.filter(|key| !before.covers(&self.token_against(key, before))).cloned().collect()
     }
 
     /// Updates the index for one key that another node has written.

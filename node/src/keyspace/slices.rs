@@ -29,6 +29,8 @@ const CACHE_SLICES: u64 = 4_096;
 const MAX_FORGOTTEN: u64 = 50_000;
 /// The number of steps in an iteration, in the background and for waiting requests.
 const STEPS: usize = 3;
+/// The number of increments that a reset names at most: a fraction of a millisecond of work.
+const MAX_NAMED_INCREMENTS: usize = if cfg!(test) { 2 } else { 1_024 };
 /// The number of members of a sorted set that a step ranks.
 const RANKS_PER_STEP: usize = SLICE_BYTES / 128;
 
@@ -115,6 +117,8 @@ impl Keyspace {
         if let Some((merging, keys)) = self.merging.as_ref().zip(self.all.get_mut(root)) {
             keys.use_slices(merging.slice_bytes);
             keys.stage_in_memory(merging.is_cache);
+            // A stream may give up a lost write, and would then lose each reset that sweeps it.
+            keys.sweep_resets_beyond(if merging.has_jetstream { usize::MAX } else { MAX_NAMED_INCREMENTS });
             keys.summarize_merged_keys(|entry| Summary::of(entry).to_bits());
         }
     }
@@ -122,6 +126,7 @@ impl Keyspace {
     /// Records that the node has JetStream.
     pub(crate) fn use_jetstream(&mut self) {
         self.merging.iter_mut().for_each(|merging| merging.has_jetstream = true);
+        self.use_slices_in_all();
     }
 
     /// Returns true if the node has one shard and no JetStream. Then one log has all writes in their order, and

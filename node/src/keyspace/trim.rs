@@ -141,8 +141,9 @@ struct Unchanged<'a> {
 
 impl Unchanged<'_> {
     fn has<M: Deref<Target: DotStore>>(self, member: impl FnOnce() -> Option<M>) -> bool {
-        self.seen
-            .is_none_or(|seen| member().is_some_and(|member| seen.covers(&self.shard.token_of(&*member))))
+        self.seen.is_none_or(|seen| {
+            member().is_some_and(|member| seen.covers(&self.shard.token_against(&*member, seen)))
+        })
     }
 }
 

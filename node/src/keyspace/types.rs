@@ -14,15 +14,15 @@ pub(crate) mod zset;
 
 use std::slice::Chunks;
 
-use rejoin::Version;
 use rejoin::kernel::Handle;
+use rejoin::{Total, Version};
 
 use super::Keyspace;
 use super::database::{Database, name_of};
 use super::entry::stream::{Contents, fill};
 use super::entry::{
-    Blob, Collections, Entry, NEVER, StringValue, View, begin_without_expiry, copy, delete, edit_stream,
-    expire, repeat_expiry, set, set_field, view,
+    Blob, Collections, Entry, NEVER, Sorted, StringValue, View, begin_without_expiry, copy, delete,
+    edit_stream, expire, repeat_expiry, set, set_field, view,
 };
 use crate::error::Error;
 
@@ -181,20 +181,26 @@ impl Keyspace {
         count
     }
 
-    /// Replaces a key by a collection. With `seen`, the write is concurrent to the later ones.
+    /// Replaces a key by a new value. With `seen`, the write is concurrent to the later ones.
     fn replace_seen(
         &mut self,
         key: &[u8],
         seen: Option<&Version>,
-        write: impl FnOnce(&mut Handle<'_, Collections>),
+        write: impl FnOnce(&mut Handle<'_, Entry>),
     ) {
-        let Some(seen) = seen else { return self.replace(key, |entry| entry.more.edit(write)) };
+        let Some(mut token) = seen.cloned() else { return self.replace(key, write) };
+        if self.is_catching_up {
+            // The counters that the removal has left stay whole.
+            let (shard, counters) =
+                (self.replica(self.of(key)), self.view(key).map(|it| it.increments(None)));
+            counters.into_iter().flatten().for_each(|added| token = token.difference(&shard.token_of(added)));
+        }
         let now = self.now;
-        let written = self.write_within(key, seen, |entry| {
-            entry.more.edit(write);
+        let written = self.write_within(key, &token, |entry| {
             begin_without_expiry(entry, now);
+            write(entry);
         });
-        debug_assert!(written.is_ok(), "the counters with earlier increments were reset");
+        debug_assert!(written.is_ok(), "the token has all increments of a counter, or none");
     }
 
     fn put_copy(&mut self, key: &[u8], from: &Entry) {
@@ -209,12 +215,13 @@ impl Keyspace {
         if expires_at <= self.now {
             return self.store_nothing(key);
         }
-        self.store(key, move |keys, key, _| keys.put_value(key, value, expires_at));
+        self.store(key, move |keys, key, seen| keys.put_value(key, value, expires_at, seen));
     }
 
-    fn put_value(&mut self, key: &[u8], value: Value, expires_at: u64) {
+    fn put_value(&mut self, key: &[u8], value: Value, expires_at: u64, seen: Option<&Version>) {
         self.notify_replacement(key);
-        self.replace(key, |entry| {
+        // The value depends on no other key, so it may replace later writes too, unless that resets their increments.
+        self.replace_seen(key, seen.filter(|_| self.is_catching_up), |entry| {
             if let Value::Text(text) = value {
                 return set(entry, StringValue::new(text, expires_at));
             }
@@ -230,11 +237,10 @@ impl Keyspace {
                     .iter()
                     .for_each(|[field, value]| set_field(&mut more.hash, field, &**value)),
                 Value::Stream(contents) => edit_stream(more, |stream| fill(stream, contents)),
-                Value::Sorted(members) => more.sorted.edit(|sorted| {
-                    for (score, member) in members {
-                        zset::put(sorted, &member, score, zset::Condition::default());
-                    }
-                }),
+                Value::Sorted(members) => {
+                    let rows = members.into_iter().map(|(score, member)| (Total::new(score), member.into()));
+                    more.sorted.edit(|sorted| Sorted::fill(sorted, rows.collect()));
+                }
             });
             if expires_at != NEVER {
                 expire(entry, expires_at);

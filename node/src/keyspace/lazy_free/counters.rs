@@ -103,7 +103,7 @@ impl Keyspace {
 
     /// Returns true if a counter in a key has increments both within a version and beyond it.
     fn is_mixed(&self, key: &[u8], added: &Added, seen: &Version) -> bool {
-        let token = self.all[self.of(key)].token_of(added);
+        let token = self.all[self.of(key)].token_against(added, seen);
         !seen.covers(&token) && token.intersects(seen)
     }
 }

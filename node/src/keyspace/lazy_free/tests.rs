@@ -1,5 +1,7 @@
 use std::assert_matches;
 
+use rejoin::{Codec, Total};
+
 use super::*;
 use crate::config::Policy;
 use crate::keyspace::entry::pages::Granularity;
@@ -7,6 +9,7 @@ use crate::keyspace::entry::{NEVER, StringValue, expire};
 use crate::keyspace::expiry::Permit;
 use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::Sharding;
+use crate::keyspace::types::Value;
 use crate::keyspace::types::list::End;
 use crate::keyspace::types::stream::Assignment;
 use crate::keyspace::types::zset::Condition;
@@ -185,16 +188,81 @@ fn a_node_that_catches_up_flushes_no_number_that_another_one_increments_meanwhil
 }
 
 #[test]
-fn no_stored_result_waits_while_a_node_catches_up() {
-    let mut keys = keyspace();
-    for waits in [true, false] {
-        (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
-        keys.allow_parts();
-        keys.allow_deferral();
-        keys.store_set(KEY, vec![b"new"[..].into()], "sunionstore");
-        assert!(!keys.end_deferral(0) && keys.is_removing() == waits);
-        keys.set_catching_up(true);
-        assert!(!keys.is_removing() && keys.members_of(KEY) == 1);
+fn a_stored_result_resets_no_increment_that_arrives_while_its_node_catches_up() {
+    let stores: [fn(&mut Keyspace); 2] = [
+        |keys| {
+            keys.store_sorted(
+                KEY,
+                [b"a", b"z"].map(|it| (Total::new(5.0), it[..].into())).into(),
+                "zunionstore",
+            )
+        },
+        |keys| keys.restore(KEY, Value::Sorted([b"a", b"z"].map(|it| (5.0, it[..].into())).into()), NEVER),
+    ];
+    for store in stores {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        let add = |keys: &mut Keyspace, name: &[u8], by| {
+            keys.increment_score(KEY, name, by, Condition::default()).unwrap();
+        };
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| add(&mut here, &n.to_be_bytes(), 1.0));
+        [b"a", b"z"].into_iter().for_each(|name| add(&mut here, name, 1.0));
+        merge(&mut there, &here);
+        here.set_catching_up(true);
+        here.allow_parts();
+        here.allow_deferral();
+        store(&mut here);
+        assert!(!here.end_deferral(0) && !here.remove_some(&KEY.into()));
+        [b"n", b"z"].into_iter().for_each(|name| add(&mut there, name, 100.0));
+        merge(&mut here, &there);
+        while !here.remove_some(&KEY.into()) {}
+        merge(&mut there, &here);
+        for keys in [&here, &there] {
+            let ranks = keys.ranks(KEY).unwrap();
+            let rows: Vec<_> = ranks.rows(0..9).map(|(score, name)| (name[0], score.get())).collect();
+            assert_eq!(rows, [(b'a', 5.0), (b'n', 100.0), (b'z', 106.0)]);
+        }
+    }
+}
+
+#[test]
+fn the_removal_of_a_hot_counter_names_few_increments() {
+    let removals: [fn(&mut Keyspace); 4] = [
+        |keys| assert!(keys.delete(KEY)),
+        |keys| keys.set_string(KEY, StringValue::new(&b"0"[..], NEVER)),
+        |keys| keys.clear(Database::default(), 0..1),
+        |keys| {
+            keys.expire(KEY, keys.now + 1);
+            keys.now += 1;
+            let version = keys.all[0].version().clone();
+            keys.purge(0, &Permit { version, time: keys.now, keeps_deadlines: false }, None, None);
+        },
+    ];
+    let send = |from: &Keyspace, to: &mut Keyspace| {
+        let before = to.watch(0);
+        let delta = from.all[0].since(&before).unwrap();
+        let len = delta.encode().len();
+        to.all[0].apply(delta);
+        to.merged(0, &before);
+        len
+    };
+    let other = &*Database::new(1).unwrap().key(b"other");
+    for remove in removals {
+        let [mut here, mut there] = [keyspace(), keyspace()];
+        for keys in [&mut here, &mut there] {
+            keys.keep_logs();
+            keys.use_slices();
+            (0..1_000).for_each(|_| _ = (keys.increment(KEY, 1), keys.increment(other, 1)));
+        }
+        merge(&mut here, &there);
+        merge(&mut there, &here);
+        there.increment(KEY, 7).unwrap();
+        remove(&mut here);
+        assert!(send(&here, &mut there) < 300);
+        send(&there, &mut here);
+        for keys in [&here, &there] {
+            let texts = [KEY, other].map(|key| keys.text(key).unwrap().unwrap().into_owned());
+            assert_eq!(texts, [&b"7"[..], b"2000"]);
+        }
     }
 }
 

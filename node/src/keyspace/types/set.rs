@@ -57,7 +57,7 @@ impl Keyspace {
             return self.store_nothing(key);
         }
         self.store(key, move |keys, key, seen| {
-            keys.replace_seen(key, seen, |more| more.set.extend(members));
+            keys.replace_seen(key, seen, |entry| entry.more.edit(|more| more.set.extend(members)));
             keys.notify(b's', event, key);
         });
     }

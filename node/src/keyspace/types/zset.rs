@@ -39,12 +39,7 @@ impl Condition {
 }
 
 /// Sets a score if a condition allows it. Returns the scores before and after.
-pub(super) fn put(
-    sorted: &mut Edit<'_, Sorted>,
-    member: &[u8],
-    score: f64,
-    condition: Condition,
-) -> [Option<f64>; 2] {
+fn put(sorted: &mut Edit<'_, Sorted>, member: &[u8], score: f64, condition: Condition) -> [Option<f64>; 2] {
     Sorted::edit(sorted, &member.into(), |scores, old| {
         // An equal score is written as well. Otherwise a concurrent removal on another node would remove
         // the member.
@@ -172,7 +167,9 @@ impl Keyspace {
         self.store(key, move |keys, key, seen| {
             // Two transactions are faster than one that replaces the members, but make the key look new.
             let (was_there, notifications) = (seen.is_none() && keys.remove(key), keys.events.pending.len());
-            keys.replace_seen(key, seen, |more| more.sorted.edit(|sorted| Sorted::fill(sorted, rows)));
+            keys.replace_seen(key, seen, |entry| {
+                entry.more.edit(|more| more.sorted.edit(|sorted| Sorted::fill(sorted, rows)));
+            });
             if was_there {
                 keys.events.pending.truncate(notifications);
             }
