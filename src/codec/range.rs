@@ -184,9 +184,19 @@ pub(super) fn copy_dots<V: Element + Clone>(
     Dots { facts: copies.into() }
 }
 
-pub(super) fn merge_dots<V>(mine: &mut Dots<V>, theirs: Dots<V>, range: Range<'_>, walk: &mut Changing<'_>) {
+pub(super) fn merge_dots<V>(
+    mine: &mut Dots<V>,
+    mut theirs: Dots<V>,
+    range: Range<'_>,
+    walk: &mut Changing<'_>,
+) {
     if mine.is_empty() && theirs.is_empty() {
         return;
+    }
+    // A capture may save a million increments at once.
+    if walk.only_adds() && mine.len() < theirs.len() {
+        core::mem::swap(mine, &mut theirs);
+        walk.has_changed = true;
     }
     let (names, mut theirs) = (walk.names, theirs.facts.into_few());
     let dead: Few<Tag> = match walk.rule {

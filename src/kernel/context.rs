@@ -132,8 +132,8 @@ pub struct Earlier<'a> {
     /// The events of the transaction, if the change is one that still has the facts that it has
     /// killed. Otherwise empty.
     pub(super) written: &'a Version,
-    /// True if some events of the change that is still to be applied sweep.
-    pub(super) has_sweeps: bool,
+    /// The events that sweep, if the change is still to be applied; sorted.
+    pub(super) sweeping: &'a [Sweeping<'a>],
     /// True if only the facts that the change kills are wanted, and not a reading.
     pub(super) is_for_kills: bool,
 }
@@ -141,7 +141,7 @@ pub struct Earlier<'a> {
 impl<'a> Earlier<'a> {
     /// Returns the present moment of a state with these names.
     pub(super) fn of_state(names: &'a Names) -> Self {
-        Earlier { names, written: Version::EMPTY, has_sweeps: false, is_for_kills: false }
+        Earlier { names, written: Version::EMPTY, sweeping: &[], is_for_kills: false }
     }
 
     pub(crate) fn names(&self) -> &'a Names {

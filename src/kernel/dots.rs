@@ -272,8 +272,10 @@ impl<V: PartialEq> PartialEq for Dots<V> {
 
 impl<V: Eq> Eq for Dots<V> {}
 
-/// Removes repeated references. The events of one writer have few horizons, and nearly always one.
-fn distinct(mut horizons: Vec<&Version>) -> Vec<&Version> {
+/// Returns the horizons that a change sweeps, each once. The events of one writer have few, and nearly always one.
+fn horizons_of<'a, V>(change: &DotsChange<V>, sweeping: &[Sweeping<'a>]) -> Vec<&'a Version> {
+    let sweeps = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
+    let mut horizons: Vec<_> = sweeps.map(|sweeping| sweeping.horizon).collect();
     horizons.sort_unstable_by_key(|horizon| core::ptr::from_ref(*horizon));
     horizons.dedup_by_key(|horizon| core::ptr::from_ref(*horizon));
     horizons
@@ -463,8 +465,7 @@ impl<V: Clone + Eq> Dots<V> {
             }
         }
         if !sweeping.is_empty() && !self.is_empty() {
-            let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
-            let horizons = distinct(events.map(|sweeping| sweeping.horizon).collect());
+            let horizons = horizons_of(&change, sweeping);
             horizons.into_iter().for_each(|horizon| runs.extend(self.sweep(horizon, names)));
         }
         // Dropping a value may panic. By then everything is done here.
@@ -486,14 +487,18 @@ impl<V: Clone + Eq> Dots<V> {
         }
     }
 
-    /// Returns copies of the facts that a change names, as they were before it.
+    /// Returns copies of the facts that a change names or sweeps, as they were before it.
     pub(crate) fn named_by(&self, change: &DotsChange<V>, earlier: &Earlier<'_>) -> Self {
-        // A sweep removes facts that it does not name.
-        if earlier.has_sweeps {
-            return self.before(change, earlier);
+        let (names, horizons) = (earlier.names, horizons_of(change, earlier.sweeping));
+        let mut facts: Few<_> = change.lost().cloned().collect();
+        facts.sort_unstable_by(|(a, _), (b, _)| by_dot(names, *a, *b));
+        for [(first, _), _] in self.ends(names).take_while(|_| !horizons.is_empty()) {
+            let last = horizons.iter().map(|horizon| horizon.last(names.id(first.slot()))).max();
+            let from = self.find(names, *first).unwrap_or_default();
+            let is_swept = |(tag, _): &&(Tag, V)| tag.slot() == first.slot() && Some(tag.counter()) <= last;
+            facts.extend(self.facts.iter_from(from).take_while(is_swept).cloned());
         }
-        let (names, mut copy) = (earlier.names, Dots::default());
-        change.lost().for_each(|(tag, value)| copy.insert(names, *tag, value.clone()));
+        let mut copy = Dots { facts: facts.into() };
         for dot in change.events().flat_map(|event| event.kills.iter().chain([&event.dot])) {
             if let Some(tag) = names.tag(*dot).filter(|tag| !earlier.has_written(*tag))
                 && let Some(value) = self.get(names, *dot)
@@ -663,7 +668,7 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
         if change.events.is_empty() {
             return Dots::default();
         }
-        if earlier.is_for_kills && !earlier.has_sweeps {
+        if earlier.is_for_kills {
             return self.named_by(change, earlier);
         }
         let facts = self.facts.iter().filter(|(tag, _)| !earlier.has_written(*tag));

@@ -55,7 +55,7 @@ pub trait Observe: DotStore + 'static {
         }
         let names = &applying.context.names;
         // Only the places that the change touches are copied, and not the whole store.
-        let earlier = Earlier { has_sweeps: !applying.sweeping.is_empty(), ..Earlier::of_state(names) };
+        let earlier = Earlier { sweeping: &applying.sweeping, ..Earlier::of_state(names) };
         let before = self.before(&change, &earlier);
         let applied = change.clone();
         self.note_presence(&mut change);

@@ -112,8 +112,8 @@ impl<S: DotStore> Causal<S> {
     /// `is_written` is true, it is the last transaction, and still has the facts that it has killed.
     pub(crate) fn killed_by(&self, delta: &Delta<S>, is_written: bool) -> S {
         let written = if is_written { delta.events() } else { Version::EMPTY };
-        let has_sweeps = !is_written && !delta.sweeps.is_empty();
-        let earlier = Earlier { names: self.names(), written, has_sweeps, is_for_kills: true };
+        let sweeping = &if is_written { Vec::new() } else { delta.sweeps.by_event() };
+        let earlier = Earlier { names: self.names(), written, sweeping, is_for_kills: true };
         self.store.before(&delta.change, &earlier)
     }
 

@@ -99,7 +99,7 @@ impl<S: Columns> Capture<S> {
         cost = walk.cost;
         self.drop_saved(&end, cost);
         self.cursor = Some(end.clone());
-        // A sweep saves facts that it may leave alive.
+        // A delta that was refused has saved facts that are alive.
         omitted.sort_unstable();
         omitted.dedup();
         (Slice { facts: self.encode(facts), end: Some(end), ..Slice::default() }, omitted)

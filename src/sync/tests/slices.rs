@@ -143,6 +143,8 @@ impl World {
             let (key, kind, n) = (u16::from(self.byte(self.keys.into())), self.draw(12), self.byte(6));
             let replica = &mut self.nodes[at].replica;
             while !replica.merge_key(&key) {}
+            // No link may deliver such a reset before its increments.
+            replica.sweep_resets_beyond(if n % 2 == 0 { 0 } else { usize::MAX });
             let write = |keys: &mut Handle<'_, Keys>| {
                 let mut value = keys.entry(key);
                 match kind {

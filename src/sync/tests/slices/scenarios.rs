@@ -445,6 +445,24 @@ fn a_long_counter_is_folded_in_many_steps() {
 }
 
 #[test]
+fn a_snapshot_saves_only_the_increments_that_a_reset_sweeps() {
+    let mut world = World::with_keys(0);
+    let [here, there, _] = &mut world.nodes[..] else { unreachable!() };
+    let (here, there) = (&mut here.replica, &mut there.replica);
+    there.sweep_resets_beyond(0);
+    (0..10).for_each(|_| _ = here.apply(there.edit_at(2, |keys| keys.entry(7).visits.add(1)).delta));
+    (0..10_000).for_each(|n| _ = here.edit_at(2, |keys| keys.entry(7 + n % 2).visits.add(1)));
+    let (before, mut snapshot) = (here.state().clone(), here.snapshot().unwrap());
+    let reset = there.edit_at(2, |keys| {
+        keys.entry(7).visits.reset();
+        keys.entry(8).visits.add(1);
+    });
+    assert!(here.apply(reset.delta) && !here.is_backlogged());
+    let slices: Vec<_> = core::iter::from_fn(|| here.next_slice(&mut snapshot)).collect();
+    assert!(Causal::<Keys>::from_slices(slices).unwrap() == before);
+}
+
+#[test]
 fn held_relays_are_sent_when_they_are_released_or_before_an_own_write() {
     let mut world = World::with_keys(1);
     (0..50).for_each(|_| world.turn());
