@@ -179,9 +179,11 @@ impl<'a> Input<'a> {
             }
             SORTED => {
                 let count = self.count()?;
-                let member = |_| Some((self.text(lease)?, f64::from_le_bytes(self.array()?)));
-                let members: Option<Vec<_>> = (0..count).map(member).collect();
-                Value::Sorted(members?.into_iter().map(|(member, score)| (score, member)).collect())
+                let member = |_| {
+                    let (member, score) = (self.text(lease)?, f64::from_le_bytes(self.array()?));
+                    (!score.is_nan()).then_some((score, member))
+                };
+                Value::Sorted((0..count).map(member).collect::<Option<_>>()?)
             }
             INTEGER_SET => Value::Set(integers(&self.text(lease)?, lease)?),
             PACKED_SET => Value::Set(packed(&self.text(lease)?, lease)?),
@@ -459,6 +461,8 @@ mod tests {
     fn wrong_bytes_are_refused() {
         let sound = dumped(b"\x02\x02\x01a\x01b");
         assert!(parse(&sound).is_ok());
+        let scored = |score: f64| parse(&dumped(&[&b"\x05\x01\x01a"[..], &score.to_le_bytes()].concat()));
+        assert!(scored(f64::INFINITY).is_ok() && scored(f64::NAN).is_err());
         for at in 0..sound.len() {
             let mut changed = sound.clone();
             changed[at] ^= 1;
