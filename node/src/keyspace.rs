@@ -118,8 +118,8 @@ pub(crate) struct Keyspace {
     last_removed: Blob,
     pace: CleanupPace,
     is_cleanup_paused: bool,
-    /// The databases whose keys are all being removed.
-    flushes: BTreeMap<Database, Flush>,
+    /// The shards and databases whose keys are all being removed.
+    flushes: BTreeMap<(usize, Database), Flush>,
     deferral: Deferral,
     /// The keys whose removal the present request has begun; `None` if it cannot wait for one.
     unfinished: Option<Vec<Blob>>,
@@ -609,7 +609,7 @@ impl Keyspace {
         self.record_use(key);
         self.changes.add(key);
         if !self.flushes.is_empty()
-            && let Some(flush) = self.flushes.get_mut(&Database::of(key))
+            && let Some(flush) = self.flushes.get_mut(&(self.sharding.of(key), Database::of(key)))
         {
             flush.written.insert(key.into());
         }

@@ -56,10 +56,8 @@ pub(super) struct Waits {
     pub(super) parked: BTreeMap<(Blob, bool), Vec<Ticket>>,
     /// The writes that wait for a transfer or a snapshot (backpressure).
     pub(super) writers: Vec<Ticket>,
-    /// The large keys that are being removed for each request, and the clients that wait until all
-    /// keys are removed.
+    /// The large keys that are being removed for each request. One may stand for all keys of a flush in its shard.
     pub(super) removing: Vec<(Vec<Blob>, Ticket)>,
-    pub(super) flushing: Vec<Ticket>,
     pub(super) removal_hold: RemovalHold,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,
@@ -119,10 +117,7 @@ impl Waits {
 
     /// Returns true if requests wait for work that takes several iterations.
     pub(super) fn need_steps(&self) -> bool {
-        !(self.unready.is_empty()
-            && self.parked.is_empty()
-            && self.removing.is_empty()
-            && self.flushing.is_empty())
+        !(self.unready.is_empty() && self.parked.is_empty() && self.removing.is_empty())
     }
 }
 

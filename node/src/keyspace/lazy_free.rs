@@ -22,23 +22,22 @@
 //! parts, and the request runs again.
 
 mod counters;
+mod flush;
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{self, Excluded, Unbounded};
-use std::ops::Range;
 
-use rejoin::codec::Packed;
 use rejoin::kernel::{DotMap, Handle, Newtype};
 use rejoin::{Replica, Version};
 
-use super::database::Database;
+pub(super) use self::flush::Flush;
+use super::Keyspace;
 use super::entry::pages::Base;
 use super::entry::registers::Registers;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
-    Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, delete, edit_stream, view,
+    Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, edit_stream, view,
 };
-use super::{Keyspace, Position};
 
 /// The maximum number of members that one iteration of the event loop removes: some milliseconds of
 /// work.
@@ -128,18 +127,6 @@ pub(super) enum Deferral {
     Refused,
     Allowed,
     Deferred,
-}
-
-/// A removal of all keys of a database, which takes several iterations.
-pub(super) struct Flush {
-    /// The version of each shard when it began. Later writes stay.
-    before: Vec<Version>,
-    /// The position of the next keys to remove.
-    next: Position,
-    /// The keys that were written since it began. No others are visible. They are hidden, or have no older facts.
-    pub(super) written: BTreeSet<Blob>,
-    /// The number of those for which a step was lengthened.
-    credited: usize,
 }
 
 impl View<'_> {
@@ -232,13 +219,6 @@ impl Keyspace {
         self.flushes.is_empty().then(|| sum as u64 * len as u64 / len.clamp(1, MAX_MEASURED_KEYS) as u64)
     }
 
-    /// Returns true if a removal of all keys is under way that has not reached this one, and
-    /// nothing was written to the key since it began.
-    pub(super) fn is_flushed(&self, key: &[u8]) -> bool {
-        !self.flushes.is_empty()
-            && self.flushes.get(&Database::of(key)).is_some_and(|flush| !flush.written.contains(key))
-    }
-
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
     pub(crate) fn must_await_removal(&self, key: Option<&[u8]>, is_write: bool) -> bool {
         let Some(key) = key else {
@@ -274,14 +254,8 @@ impl Keyspace {
         }
         if let Some(removal) = self.hidden.get_mut(key) {
             removal.seen.get_or_insert_with(|| before.clone());
-        } else if let Some(flush) = self.flushes.get(&Database::of(key)) {
-            // The write must not show the old value with it.
-            let (shard, (next, last)) = (self.of(key), &flush.next);
-            let old = &flush.before[shard];
-            let may_be_old = || self.is_large(key) || self.token_against(key, old).intersects(old);
-            if (shard, Some(key)) > (*next, last.as_deref()) && !flush.written.contains(key) && may_be_old() {
-                self.hidden.insert(key.into(), Removal { seen: Some(old.clone()), ..Removal::default() });
-            }
+        } else {
+            self.hide_flushed(key);
         }
     }
 
@@ -666,101 +640,6 @@ impl Keyspace {
             None => remove(keys),
         });
     }
-
-    /// Removes all keys of a database in some shards.
-    pub(crate) fn clear(&mut self, database: Database, shards: Range<usize>) {
-        if shards.len() == self.all.len() {
-            // This removes everything that an unfinished flush would remove.
-            self.flushes.remove(&database);
-        }
-        for shard in shards {
-            let all: Vec<Blob> = database
-                .entries(&self.all[shard], None)
-                .filter(|(_, entry)| !is_tombstone(entry))
-                .map(|(key, _)| key.clone())
-                .collect();
-            if all.is_empty() {
-                continue;
-            }
-            let now = self.now;
-            // Deadlines stay as tombstones, as with `DEL`.
-            self.writer_of(shard)
-                .edit_at(now, |keys| all.iter().for_each(|key| delete(&mut keys.entry(key.clone()))));
-            for key in &all {
-                self.changes.add(key);
-                self.index(shard, key);
-                self.signal_ready(key);
-            }
-        }
-    }
-
-    /// Hides all keys of a database, so that they can be removed a part at a time. Returns false if there
-    /// are few.
-    pub(crate) fn hide_all(&mut self, database: Database) -> bool {
-        let entries = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(key, entry)| entry.peek().view().weight_with_key(key));
-        if sizes.try_fold(MAX_REMOVED_MEMBERS - 1, usize::checked_sub).is_some() {
-            return false;
-        }
-        drop(sizes);
-        let before: Vec<Version> = self.all.iter().map(|shard| shard.version().clone()).collect();
-        // The writes that earlier removals have spared must go as well.
-        for (key, removal) in self.hidden.iter_mut().filter(|(key, _)| Database::of(key) == database) {
-            removal.seen.iter_mut().for_each(|seen| seen.clone_from(&before[self.sharding.of(key)]));
-            (removal.spared, removal.left) = (0, None);
-        }
-        self.flushes
-            .insert(database, Flush { before, next: (0, None), written: BTreeSet::new(), credited: 0 });
-        self.changes.add_database(database);
-        self.signal_all_ready();
-        true
-    }
-
-    /// Removes some of the keys that were hidden together. Returns true if none is left.
-    pub(crate) fn flush_some(&mut self) -> bool {
-        let Some((&database, flush)) = self.flushes.first_key_value() else { return true };
-        let (shard, mut room) = (flush.next.0, MAX_REMOVED_MEMBERS);
-        let mut keys = database.entries(&self.all[shard], flush.next.1.as_ref()).peekable();
-        let is_old = |key: &Blob| !flush.written.contains(key);
-        if let Some((key, _)) = keys.peek()
-            && (self.hidden.contains_key(*key) || is_old(key) && self.is_large(key))
-        {
-            let key = (*key).clone();
-            drop(keys);
-            self.hidden.entry(key.clone()).or_default();
-            if self.remove_some(&key) {
-                self.flushes.entry(database).and_modify(|flush| flush.next.1 = Some(key));
-            }
-            return false;
-        }
-        // Clients may create keys ahead of the flush faster than a fixed step passes them. A join adds many at once.
-        let extra = (flush.written.len() - flush.credited).min(4 * room + self.pace.written);
-        let (mut old, mut last, credited) = (Vec::new(), None, flush.credited + extra);
-        for (key, entry) in keys.take(room + extra) {
-            let size = if is_old(key) { entry.peek().view().weight_with_key(key) } else { 0 };
-            if size > room
-                || size == MAX_REMOVED_MEMBERS && self.is_large(key)
-                || self.hidden.contains_key(key)
-            {
-                break;
-            }
-            old.extend((is_old(key) && !is_tombstone(entry)).then(|| key.clone()));
-            (room, last) = (room - size, Some(key));
-        }
-        let has_more = database.entries(&self.all[shard], last.or(flush.next.1.as_ref())).next().is_some();
-        let (now, next) = (self.now, if has_more { (shard, last.cloned()) } else { (shard + 1, None) });
-        if !old.is_empty() {
-            self.writer_of(shard)
-                .edit_at(now, |keys| old.iter().for_each(|key| delete(&mut keys.entry(key.clone()))));
-            old.iter().for_each(|key| _ = self.index(shard, key));
-        }
-        if next.0 < self.all.len() {
-            self.flushes.entry(database).and_modify(|flush| (flush.next, flush.credited) = (next, credited));
-        } else {
-            self.flushes.remove(&database);
-        }
-        self.flushes.is_empty()
-    }
 }
 
 /// Returns the bytes that the removal of a field or a score repeats: its name and its increments.
@@ -771,12 +650,6 @@ pub(super) fn removed_size(name: &Blob, field: &Field) -> usize {
 /// Returns a number of members, or more if their removal repeats many bytes.
 pub(super) fn cost_of(len: usize, bytes: impl FnOnce() -> usize) -> usize {
     if (2..=MAX_REMOVED_MEMBERS).contains(&len) { len.max(bytes() / BYTES_PER_MEMBER) } else { len }
-}
-
-/// Returns true if only the deadline of a deleted value is left. Another removal would leave it too.
-fn is_tombstone(entry: &Packed<Entry>) -> bool {
-    let is_bare = |entry: &Entry| entry.more.get().is_none() && entry.view().kind().is_none();
-    !entry.is_packed() && is_bare(entry.get()) && entry.get().view().leaves_tombstone()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Listing, counting and sampling the keys of a database.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use rejoin::codec::Packed;
@@ -8,7 +9,6 @@ use smallvec::SmallVec;
 use super::database::{self, Database, Entries};
 use super::entry::{Blob, Entry, Keys, NEVER};
 use super::expiry::{TOMBSTONE, deadline_in};
-use super::lazy_free::Flush;
 use super::{Keyspace, Position};
 
 /// The maximum number of keys that are looked up to count those that are hidden, or were written during a flush.
@@ -64,28 +64,42 @@ impl Keyspace {
     /// Returns the number of a database's visible keys in some shards.
     pub(crate) fn count(&self, database: Database, shards: Range<usize>) -> usize {
         let is_here = |key: &[u8]| Database::of(key) == database && shards.contains(&self.of(key));
-        if let Some(flush) = self.flushes.get(&database) {
-            return count_in(flush.written.iter(), |key| is_here(key) && self.has(key));
-        }
-        let is_counted =
-            |key: &Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
-        let hidden = count_in(self.hidden.keys(), is_counted);
-        shards.map(|shard| self.unexpired(database, shard)).sum::<usize>().saturating_sub(hidden)
+        let is_counted = |key: &Blob| {
+            is_here(key)
+                && !self.is_flushing(key)
+                && self.view(key).is_some_and(|view| view.is_live(self.now))
+        };
+        let hidden = count_in(self.hidden.keys(), self.hidden.len(), is_counted);
+        let written = self.count_written(database, |key| is_here(key) && self.has(key));
+        shards.map(|shard| self.unexpired(database, shard)).sum::<usize>().saturating_sub(hidden) + written
     }
 
-    /// Does the same for one shard, and counts the keys that are being removed.
+    /// Returns the keys that were written during a flush, shard by shard. No others are visible there.
+    fn written_in_flush(&self, database: Database) -> impl Iterator<Item = &BTreeSet<Blob>> {
+        self.flushes.iter().filter(move |((_, other), _)| *other == database).map(|(_, flush)| &flush.written)
+    }
+
+    fn count_written(&self, database: Database, is_counted: impl Fn(&Blob) -> bool) -> usize {
+        let len = self.written_in_flush(database).map(BTreeSet::len).sum();
+        count_in(self.written_in_flush(database).flatten(), len, is_counted)
+    }
+
+    /// Returns the number of a database's keys in a shard that have not expired, even hidden ones; 0 during a flush.
     fn unexpired(&self, database: Database, shard: usize) -> usize {
-        let keys = if self.all[shard].is_empty() { return 0 } else { &self.all[shard] };
+        let keys = &self.all[shard];
+        if keys.is_empty() || self.flushes.contains_key(&(shard, database)) {
+            return 0;
+        }
         // During a merge, the index may still have a key that is gone.
         database.entries(keys, None).len().saturating_sub(self.indexes[shard].invisible(database, self.now))
     }
 
     /// Returns the number of a database's visible keys that have a deadline.
     pub(crate) fn expiring(&self, database: Database) -> usize {
-        if let Some(flush) = self.flushes.get(&database) {
-            return count_in(flush.written.iter(), |key| self.expires_at(key).is_some_and(|at| at != NEVER));
-        }
-        self.indexes.iter().map(|index| index.expiring(database, self.now)).sum()
+        let expires = |key: &Blob| self.expires_at(key).is_some_and(|at| at != NEVER);
+        let others = self.sharding.all().filter(|shard| !self.flushes.contains_key(&(*shard, database)));
+        self.count_written(database, expires)
+            + others.map(|shard| self.indexes[shard].expiring(database, self.now)).sum::<usize>()
     }
 
     /// Returns at most `max` keys after a position, and the position of the next page.
@@ -116,10 +130,12 @@ impl Keyspace {
         if let Some((key, _)) = drawn.by_ref().take(4).find(|(key, entry)| self.shows(key, entry)) {
             return Some(key);
         }
-        // Only the keys that were written since are visible during a flush. The next one of these must do.
-        if let Some(Flush { written, .. }) = self.flushes.get(&database) {
+        // Of the keys that were written during a flush, the next one must do.
+        for written in self.written_in_flush(database) {
             let later = written.range::<Blob, _>(drawn.next()?.0..);
-            return later.chain(written).find(|key| self.has(key));
+            if let Some(key) = later.chain(written).find(|key| self.has(key)) {
+                return Some(key);
+            }
         }
         let counts: Vec<usize> = self.sharding.all().map(|shard| self.unexpired(database, shard)).collect();
         let nth = |n| {
@@ -165,9 +181,11 @@ fn locate(counts: impl Iterator<Item = usize>, mut n: usize) -> Option<(usize, u
 }
 
 /// Returns the number of keys that meet a condition. For many, it is extrapolated from a sample.
-fn count_in<'a>(keys: impl ExactSizeIterator<Item = &'a Blob>, is_counted: impl Fn(&Blob) -> bool) -> usize {
-    let len = keys.len();
-    let sample = keys.step_by(len.div_ceil(MAX_COUNTED).max(1));
-    let size = sample.len().max(1);
-    sample.filter(|key| is_counted(key)).count() * len / size
+fn count_in<'a>(
+    keys: impl Iterator<Item = &'a Blob>,
+    len: usize,
+    is_counted: impl Fn(&Blob) -> bool,
+) -> usize {
+    let step = len.div_ceil(MAX_COUNTED).max(1);
+    keys.step_by(step).filter(|key| is_counted(key)).count() * len / len.div_ceil(step).max(1)
 }

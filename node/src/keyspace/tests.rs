@@ -14,7 +14,7 @@ fn keys_do_not_count_while_a_flush_removes_them() {
     };
     let later = shards.now + 100_000;
     (0..2 * lazy_free::MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));
-    assert!(shards.hide_all(Database::default()));
+    assert!(shards.hide_all(Database::default(), shards.sharding.all()));
     assert_eq!((shards.len(), shards.expiring(Database::default())), (0, 0));
     put(&mut shards, 1, later);
     put(&mut other, 2, NEVER);

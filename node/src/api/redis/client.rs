@@ -160,8 +160,6 @@ pub(super) enum Step {
     Unblocked,
     /// Send the answers of a pipeline.
     Confirm,
-    /// Confirm that all keys are removed. A quorum needs the versions of their shards, so these stay in memory.
-    Flush(ShardPin),
     Strong(Box<Proposed>),
 }
 

@@ -18,7 +18,6 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::decimal::{integer, score};
 use crate::keyspace::sharding::Sharding;
-use crate::ticket::Ticket;
 
 /// A request of a client that is taken out of the others.
 pub(super) struct Execution<'a> {
@@ -300,10 +299,6 @@ impl Connections {
                     reply.waited(has_disk, outcome.answered)
                 }
                 (Some(Step::Unblocked), Wake::Quorum(_)) => reply.error(commands::UNBLOCKED),
-                (Some(Step::Flush(_pin)), Wake::Removed) => {
-                    reply.ok();
-                    session.confirm(db, db.keys.sharding().all().collect(), reply, before);
-                }
                 (step, _) => session.step = step,
             }
             session.silence(reply, before);
@@ -359,14 +354,6 @@ impl Call<'_> {
     pub(super) fn trims_in_parts(&self, count: usize) -> bool {
         self.db.keys.may_trim_in_parts(count) && !self.session.is_in_transaction
     }
-
-    /// Returns the ticket of this client, if it can wait for a large flush.
-    pub(super) fn ticket_for_flush(&self) -> Option<Ticket> {
-        // Transactions, requests in parts and strong ones cannot wait.
-        let session = &self.session;
-        let is_whole = !session.is_in_transaction && session.multi_shard.is_none() && !self.db.is_strong();
-        is_whole.then(|| session.ticket())
-    }
 }
 
 #[cfg(test)]
@@ -382,6 +369,7 @@ mod tests {
     use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
     use crate::keyspace::members::NodeId;
     use crate::keyspace::types::stream::Assignment;
+    use crate::ticket::Ticket;
 
     /// Retries a waiting request after each iteration, until it has its answer. Returns the number of iterations.
     fn finish(db: &mut Db, clients: &mut Clients, session: &mut Session, reply: &mut Reply) -> usize {
@@ -450,17 +438,42 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_of_many_shards_is_executed_in_parts_before_its_quorum() {
-        let mut db = Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default());
-        let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
-        let session = &mut Session { is_authenticated: true, level: Consistency::All, ..Session::default() };
-        (0..20_000_u32).for_each(|n| _ = db.keys.increment(&n.to_be_bytes(), 1));
-        Execution { clients, session, reply, args: &[b"FLUSHALL"] }.begin(&mut db);
-        let Some(Step::Request(pending)) = session.step.take() else { panic!("it has no read quorum") };
-        let mut execution = Execution { clients, session, reply, args: &[b"FLUSHALL"] };
-        execution.advance(&mut db, pending.request, Wake::Retry, &[]);
-        assert!(matches!(session.step, Some(Step::Flush(_))) && reply.bytes.is_empty());
-        assert_eq!((db.keys.len(), db.keys.stored()), (0, 20_000));
+    fn a_flush_of_many_shards_is_executed_in_parts_and_confirmed_for_each() {
+        for is_split in [false, true] {
+            let mut db = Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default());
+            let (clients, reply, args) =
+                (&mut Clients::default(), &mut Reply::default(), &[&b"FLUSHALL"[..]]);
+            let session =
+                &mut Session { is_authenticated: true, level: Consistency::All, ..Session::default() };
+            for tag in ["a", "b"] {
+                (0..10_000).for_each(|n| _ = db.keys.increment(format!("{{{tag}}}{n}").as_bytes(), 1));
+            }
+            if is_split {
+                session.multi_shard = MultiShard::new(Split::Flush, db.keys.sharding(), args).map(Box::new);
+                assert!(Execution { clients, session, reply, args }.queue_next_part(&mut db, false));
+            } else {
+                Execution { clients, session, reply, args }.begin(&mut db);
+            }
+            let (mut stored, mut visible) = (vec![20_000], vec![20_000]);
+            while session.step.is_some() {
+                assert!(reply.bytes.is_empty());
+                db.resume();
+                db.commit();
+                db.cluster.handle_stored(&mut db.keys);
+                if let Some((_, wake)) = db.take_woken().pop() {
+                    let Some(Step::Request(pending)) = session.step.take() else { unreachable!() };
+                    let Pending { request, args, answer } = *pending;
+                    let mut execution = Execution { clients, session, reply, args: &borrowed(&args) };
+                    execution.advance(&mut db, request, wake, &answer);
+                }
+                stored.push(db.keys.stored());
+                visible.push(db.keys.len());
+            }
+            visible.dedup();
+            assert_eq!(visible, if is_split { &[20_000, 10_000, 0][..] } else { &[20_000, 0] });
+            assert!(stored.array_windows().all(|[before, after]| before - after <= MAX_REMOVED_MEMBERS));
+            assert_eq!((&reply.bytes[..], db.keys.stored()), (&b"+OK\r\n"[..], 0));
+        }
     }
 
     #[test]

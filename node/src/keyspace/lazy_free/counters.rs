@@ -7,6 +7,7 @@ use rejoin::Version;
 use rejoin::kernel::{DotMap, Handle};
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::database::Database;
 use crate::keyspace::entry::{
     Added, Blob, Collections, Entry, Field, View, clear_increments, clear_text, delete,
 };
@@ -68,7 +69,8 @@ impl Keyspace {
         let whole = self.hidden.iter().chain(&self.overwritten).map(|(key, removal)| (key, &removal.seen));
         let all = whole.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
         let own = all.filter_map(|(key, seen)| seen.as_ref().filter(|_| self.of(key) == shard));
-        let flushed = self.flushes.values().map(|flush| &flush.before[shard]);
+        let flushed =
+            Database::all().filter_map(|database| Some(&self.flushes.get(&(shard, database))?.before));
         // A removal learns of the writes in a transfer only when its key is merged.
         let joined = self.version_before_join(shard).filter(|_| self.is_removing());
         own.chain(flushed)

@@ -4,6 +4,7 @@ use rejoin::{Codec, Total};
 
 use super::*;
 use crate::config::Policy;
+use crate::keyspace::database::Database;
 use crate::keyspace::entry::pages::Granularity;
 use crate::keyspace::entry::{NEVER, StringValue, expire};
 use crate::keyspace::expiry::Permit;
@@ -113,7 +114,7 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
     (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
     write(&mut here, 1_000);
     merge(&mut there, &here);
-    assert!(here.hide_all(Database::default()));
+    assert!(here.hide_all(Database::default(), here.sharding.all()));
     write(&mut there, 1);
     merge(&mut here, &there);
     assert!(here.must_await_removal(Some(b"set"), false) && !here.has(b"set"));
@@ -136,7 +137,7 @@ fn a_node_that_catches_up_resets_no_increment_that_arrives_during_a_removal() {
     ];
     let removals: [fn(&mut Keyspace); 3] = [
         |keys| assert!(keys.delete_lazily(KEY)),
-        |keys| assert!(keys.hide_all(Database::default())),
+        |keys| assert!(keys.hide_all(Database::default(), keys.sharding.all())),
         |keys| keys.set_string(KEY, StringValue::new(&b"x"[..], NEVER)),
     ];
     let names = || (0..3 * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes);
@@ -180,7 +181,7 @@ fn a_node_that_catches_up_flushes_no_number_that_another_one_increments_meanwhil
     here.increment(KEY, 3).unwrap();
     merge(&mut there, &here);
     here.set_catching_up(true);
-    assert!(here.hide_all(Database::default()));
+    assert!(here.hide_all(Database::default(), here.sharding.all()));
     there.increment(KEY, 100).unwrap();
     merge(&mut here, &there);
     while !here.flush_some() {}
@@ -277,7 +278,11 @@ fn a_flush_and_a_purge_remove_a_large_key_in_parts() {
         keys.now += u64::from(!is_flush);
         let permit =
             Permit { version: keys.all[0].version().clone(), time: deadline, keeps_deadlines: false };
-        assert!(!is_flush || keys.hide_all(Database::default()) && keys.must_await_removal(Some(KEY), true));
+        assert!(
+            !is_flush
+                || keys.hide_all(Database::default(), keys.sharding.all())
+                    && keys.must_await_removal(Some(KEY), true)
+        );
         let (mut sizes, mut last) = (Vec::new(), None);
         while keys.members_of(KEY) > 0 {
             if is_flush {
@@ -376,7 +381,9 @@ fn a_key_that_vanishes_during_a_flush_does_not_stay_hidden() {
     let (mut here, mut there) = (keyspace(), keyspace());
     (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
     merge(&mut there, &here);
-    assert!(here.hide_all(Database::default()) && !here.flush_some() && there.delete(KEY));
+    assert!(
+        here.hide_all(Database::default(), here.sharding.all()) && !here.flush_some() && there.delete(KEY)
+    );
     merge(&mut here, &there);
     while !here.flush_some() {}
     here.remove_any(MAX_REMOVED_MEMBERS, u64::MAX);
@@ -389,7 +396,7 @@ fn a_key_that_is_deleted_during_a_flush_is_removed_at_once() {
     for n in 0..=MAX_REMOVED_MEMBERS {
         keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
     }
-    assert!(keys.hide_all(Database::default()));
+    assert!(keys.hide_all(Database::default(), keys.sharding.all()));
     let writes = keys.writes();
     assert!(!keys.delete(b"absent") && keys.writes() == writes);
     assert!(!keys.delete(&7_usize.to_be_bytes()));
@@ -405,7 +412,7 @@ fn a_flush_ends_although_large_keys_are_written_meanwhile() {
         (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
         here.add_members(KEY, &[b"old"]).unwrap();
         merge(&mut there, &here);
-        assert!(here.hide_all(Database::default()));
+        assert!(here.hide_all(Database::default(), here.sharding.all()));
         let names: Vec<_> = (0..=parts * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes).collect();
         let writer = if is_remote { &mut there } else { &mut here };
         writer.add_members(KEY, &names.iter().map(|name| &name[..]).collect::<Vec<_>>()).unwrap();
@@ -430,7 +437,7 @@ fn a_flush_removes_the_writes_that_an_earlier_removal_has_spared() {
     there.add_members(KEY, &[b""]).unwrap();
     here.hide(KEY);
     merge(&mut here, &there);
-    assert!(!here.remove_some(&KEY.into()) && here.hide_all(Database::default()));
+    assert!(!here.remove_some(&KEY.into()) && here.hide_all(Database::default(), here.sharding.all()));
     while !here.flush_some() {}
     assert_eq!(here.stored(), 0);
 }
@@ -484,7 +491,7 @@ fn a_flush_overtakes_clients_that_create_keys_ahead_of_it() {
         }
     };
     create(&mut keys);
-    assert!(keys.hide_all(Database::default()));
+    assert!(keys.hide_all(Database::default(), keys.sharding.all()));
     let steps = (1..8).find(|_| {
         create(&mut keys);
         keys.flush_some()
@@ -559,7 +566,7 @@ fn a_flush_passes_the_keys_of_a_join_in_several_steps_and_counts_them() {
     let set =
         |keys: &mut Keyspace, n: usize| keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
     (len..=len + MAX_REMOVED_MEMBERS).for_each(|n| set(&mut keys, n));
-    assert!(keys.hide_all(Database::default()));
+    assert!(keys.hide_all(Database::default(), keys.sharding.all()));
     (0..len).for_each(|n| set(&mut keys, n));
     keys.reset_pace();
     assert_eq!(keys.len(), len);
@@ -612,7 +619,7 @@ fn each_kind_of_removal_counts_pages_increments_and_all_its_keys() {
             keys.allow_parts();
             match kind {
                 "delete" => assert!(names.iter().all(|key| keys.delete_lazily(key))),
-                "flush" => assert!(keys.hide_all(Database::default())),
+                "flush" => assert!(keys.hide_all(Database::default(), keys.sharding.all())),
                 _ => names.iter().for_each(|key| keys.expire(key, full.now + 60_000)),
             }
             assert!(facts(&full) - facts(&keys) <= 4_500, "{kind} of row {row}");

@@ -7,9 +7,9 @@ use super::{
     Args, Call, Command, Flags, Growth, NONE, ONE, Outcome, Resets, SYNTAX, Split, TWO, find, other, whole,
     write,
 };
-use crate::api::redis::client::Step;
 use crate::db::budget::size_of_value;
 use crate::db::request::ShardList;
+use crate::keyspace::Keyspace;
 use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::Sharding;
@@ -142,16 +142,12 @@ fn flush(call: &mut Call<'_>, databases: &[Database]) -> Outcome {
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }
-    match call.ticket_for_flush() {
-        Some(ticket) if call.db.flush_lazily(databases, ticket) => {
-            let shards: Vec<usize> = call.db.keys.sharding().all().collect();
-            call.session.step = Some(Step::Flush(call.db.pin(&shards)));
-        }
-        Some(_) => call.reply.ok(),
-        None => {
-            databases.iter().for_each(|database| call.db.keys.clear(*database, call.shards()));
-            call.reply.ok();
-        }
+    for database in databases {
+        // Other nodes must see the removal together with the other writes of a transaction.
+        let clear = if call.session.is_in_transaction { Keyspace::clear } else { Keyspace::clear_lazily };
+        let shards = call.shards();
+        clear(&mut call.db.keys, *database, shards);
     }
+    call.reply.ok();
     Ok(())
 }

@@ -367,8 +367,11 @@ fn databases_are_apart_on_all_nodes() {
 #[test]
 fn a_large_flush_leaves_the_other_databases() {
     let mut node = Node::new();
-    node.run(&format!("SET queue 1; SELECT 1; {}; FLUSHDB; SET new 1", repeated("MSET", "# x", 5_000)));
-    assert!(node.db.keys.is_removing());
+    node.run(&format!("SET queue 1; SELECT 1; {}", repeated("MSET", "# x", 5_000)));
+    node.db.keys.allow_parts();
+    node.run("FLUSHDB");
+    assert_eq!(node.db.keys.take_unfinished().len(), 1);
+    node.run("SET new 1");
     while node.db.keys.is_removing() {
         assert_eq!([node.ask("SELECT 0; KEYS *"), node.ask("SELECT 1; KEYS *")], ["queue", "new"]);
         node.db.resume();
