@@ -51,12 +51,12 @@ impl Keyspace {
 
     /// Hides those keys, so that they can be removed a part at a time. Returns false if there are few.
     pub(in crate::keyspace) fn hide_all(&mut self, database: Database, shards: Range<usize>) -> bool {
-        let entries = self.all[shards.clone()].iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(key, entry)| entry.peek().view().weight_with_key(key));
-        if sizes.try_fold(MAX_REMOVED_MEMBERS - 1, usize::checked_sub).is_some() {
+        // Each of many clients would count the same keys again.
+        let is_running = shards.clone().any(|shard| self.flushes.contains_key(&(shard, database)));
+        if !is_running && let Some(weight) = self.weight_with_all(database, shards.clone()) {
+            self.deleted_weight = weight;
             return false;
         }
-        drop(sizes);
         // The writes that earlier removals have spared must go as well.
         for (key, removal) in &mut self.hidden {
             let shard = self.sharding.of(key);
@@ -78,6 +78,14 @@ impl Keyspace {
         self.changes.add_database(database);
         self.signal_all_ready();
         true
+    }
+
+    /// Returns the weight of those keys, together with the others that the request has deleted, if one step can remove that.
+    fn weight_with_all(&self, database: Database, shards: Range<usize>) -> Option<usize> {
+        let mut entries = self.all[shards].iter().flat_map(|shard| database.entries(shard, None));
+        entries.try_fold(self.deleted_weight, |sum, (key, entry)| {
+            Some(sum + entry.peek().view().weight_with_key(key)).filter(|sum| *sum < MAX_REMOVED_MEMBERS)
+        })
     }
 
     /// Returns true while the database of a key is flushed in its shard.

@@ -380,6 +380,15 @@ fn a_large_flush_leaves_the_other_databases() {
 }
 
 #[test]
+fn the_databases_of_a_flush_share_one_step() {
+    let mut node = Node::new();
+    node.run(&format!("{0}; SELECT 1; {0}; SELECT 2; SET small 1", repeated("MSET", "# x", 3_000)));
+    node.db.keys.allow_parts();
+    node.run("FLUSHALL");
+    assert_eq!((node.db.keys.len(), node.db.keys.stored()), (0, 3_000));
+}
+
+#[test]
 fn a_scan_ends_although_ascending_names_are_replaced_faster() {
     for (scan, add, remove) in [("SCAN", "INCR ", "DEL "), ("SSCAN k", "SADD k ", "SREM k ")] {
         let (mut node, mut names, mut cursor) = (Node::new(), 100_000..100_500, "0".to_owned());
