@@ -130,7 +130,7 @@ impl Keyspace {
         if let Some((key, _)) = drawn.by_ref().take(4).find(|(key, entry)| self.shows(key, entry)) {
             return Some(key);
         }
-        // Of the keys that were written during a flush, the next one must do.
+        // A flush hides all keys but those that were written since. The first of these after a random key is returned.
         for written in self.written_in_flush(database) {
             let later = written.range::<Blob, _>(drawn.next()?.0..);
             if let Some(key) = later.chain(written).find(|key| self.has(key)) {
